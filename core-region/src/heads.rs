@@ -19,7 +19,7 @@ use mesh::Mesh;
 use parking_lot::Mutex;
 use store::Store;
 use tasks::Tasks;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use topology::World;
 use wire::stream::{Announcement, Purpose, ToReplica};
@@ -34,7 +34,8 @@ const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The longest time from the announcement of a change until its rows are expected in this region.
 const ARRIVAL_MAX: Duration = Duration::from_millis(600);
-/// Reads stop waiting for a batch this long after the previous one, because its source may be down.
+/// Reads stop waiting for a batch this long after the previous one, or after they have asked for it,
+/// because its source may be down.
 const BATCH_WAIT_MAX: Duration = announcer::BATCH_INTERVAL.saturating_mul(5);
 /// Time between two checks for rows that are expected.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(25);
@@ -65,9 +66,33 @@ struct State {
 
 /// The announcements that a busy source is holding back.
 struct HeldBatch {
-    deadline: Instant,
+    /// `None` until a read asks for paused announcements.
+    deadline: Option<Instant>,
+    /// Makes the subscription ask for them. `None` if they are not paused.
+    resume: Option<Arc<Notify>>,
     /// Dropped when they have arrived.
     pending: watch::Sender<()>,
+}
+
+impl HeldBatch {
+    fn new(resume: Option<Arc<Notify>>) -> Self {
+        let deadline = resume.is_none().then(|| Instant::now() + BATCH_WAIT_MAX);
+        Self { deadline, resume, pending: watch::Sender::new(()) }
+    }
+
+    fn is_paused(&self) -> bool {
+        self.resume.is_some()
+    }
+
+    /// Asks for the batch if necessary. The future returns whether it arrived in time.
+    fn request(&mut self) -> impl Future<Output = bool> + use<> {
+        let deadline = *self.deadline.get_or_insert_with(|| {
+            self.resume.iter().for_each(|it| it.notify_one());
+            Instant::now() + BATCH_WAIT_MAX
+        });
+        let mut pending = self.pending.subscribe();
+        async move { tokio::time::timeout_at(deadline, pending.changed()).await.is_ok() }
+    }
 }
 
 impl Heads {
@@ -99,13 +124,19 @@ impl Heads {
 
     async fn wait_for_batches(&self, shard: Option<ShardId>) {
         let batches: Vec<_> = {
-            let state = self.shared.state.lock();
-            let owner = shard.as_ref().and_then(|shard| state.known.source(shard));
-            let held = state.held.iter().filter(|(source, _)| owner.is_none_or(|it| it == *source));
-            held.map(|(_, batch)| (batch.deadline, batch.pending.subscribe())).collect()
+            let State { known, held, .. } = &mut *self.shared.state.lock();
+            let owner = shard.as_ref().and_then(|shard| known.source(shard));
+            // A paused source may have become the owner without this core's knowledge.
+            held.iter_mut()
+                .filter(|(source, batch)| batch.is_paused() || owner.is_none_or(|it| it == *source))
+                .map(|(source, batch)| (source.clone(), batch.is_paused(), batch.request()))
+                .collect()
         };
-        for (deadline, mut pending) in batches {
-            let _ = tokio::time::timeout_at(deadline, pending.changed()).await;
+        for (source, is_paused, has_arrived) in batches {
+            if !has_arrived.await && is_paused {
+                // Its heads are too old for a read.
+                self.shared.state.lock().heard.remove(&source);
+            }
         }
     }
 
@@ -176,8 +207,16 @@ impl Shared {
         let channel = self.mesh.open(source, Purpose::Replica).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
         sender.send(ToReplica::Subscribe.to_bytes()).await.ok()?;
+        let resume = Arc::new(Notify::new());
         loop {
-            let bytes = tokio::time::timeout(SILENCE_MAX, receiver.recv()).await.ok()?.ok()??;
+            let bytes = tokio::select! {
+                biased;
+                bytes = tokio::time::timeout(SILENCE_MAX, receiver.recv()) => bytes.ok()?.ok()??,
+                () = resume.notified() => {
+                    sender.send(ToReplica::Resume.to_bytes()).await.ok()?;
+                    continue;
+                }
+            };
             let announcement = Announcement::from_bytes(&bytes).ok()?;
             let may_serve = |shard: &ShardId| {
                 self.world.has_shard(shard)
@@ -194,9 +233,10 @@ impl Shared {
                     state.known.on_terms(source, &terms);
                 }
                 Announcement::Batch { is_holding: true } => {
-                    let deadline = Instant::now() + BATCH_WAIT_MAX;
-                    let batch = HeldBatch { deadline, pending: watch::Sender::new(()) };
-                    state.held.insert(source.clone(), batch);
+                    state.held.insert(source.clone(), HeldBatch::new(None));
+                }
+                Announcement::Paused => {
+                    state.held.insert(source.clone(), HeldBatch::new(Some(resume.clone())));
                 }
                 Announcement::Batch { is_holding: false } => _ = state.held.remove(source),
                 Announcement::Unknown(unknown) if unknown.is_skippable() => {}

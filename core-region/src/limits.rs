@@ -16,6 +16,9 @@ const MARGIN: Duration = Duration::from_millis(100);
 const CLOCKS: ClockError =
     ClockError { rate_ppm_max: 10_000, granularity: Duration::from_millis(1) };
 
+/// Longer than a commit to a local SSD. With a slower disk, appends still overlap.
+const LOCAL_PACING_DELAY: Duration = Duration::from_millis(5);
+
 config::section! {
     /// Resource limits of a core. The defaults assume a dedicated machine.
     #[derive(Clone, Debug)]
@@ -56,6 +59,9 @@ config::section! {
         voter_rtt_min as "voter_rtt_min_ms": Duration = default("1") in 0..=1_000 => Duration::from_millis,
     }
     internal {
+        /// Minimum time between the appends of two frames, unless the first one is committed sooner
+        /// or the second one is full.
+        pacing_delay_min: Duration = Duration::ZERO,
         /// Maximum number of requests in a shard's fair queue while the owner task is busy. On
         /// overflow, the newest request of the user with the most fails with `overloaded`.
         backlog_per_shard: usize = 8_192,
@@ -90,6 +96,19 @@ config::section! {
 }
 
 impl Limits {
+    /// Adapts the limits to a mesh whose replicas are all in this process, with no simulated latency.
+    ///
+    /// A replica syncs one batch at a time, so overlapping appends mostly make frames smaller. The
+    /// measured round-trip times reflect the machine's load and not a distance.
+    #[must_use]
+    pub fn without_distance(mut self) -> Self {
+        self.pacing_delay_min = LOCAL_PACING_DELAY;
+        if self.voter_rtt_min == Self::default().voter_rtt_min {
+            self.voter_rtt_min = Duration::MAX;
+        }
+        self
+    }
+
     /// Lowers the cache limit of a shard to its part of the limit of a core in `region`.
     pub(crate) fn divide_cache(mut self, world: &World, region: RegionId) -> Self {
         let cores = world.region(region).map_or(1, |region| usize::from(region.cores));

@@ -69,6 +69,18 @@ async fn an_unused_tenant_causes_no_reads_and_its_first_sanctions_still_end_sess
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_unused_tenant_with_accounts_is_prepared_when_its_setup_link_is_requested() {
+    const TENANTS: u64 = 500;
+    let tenants = with_tenants("", TENANTS).replace("[[tenant]]", "[[tenant]]\naccounts = true");
+    let mesh = Mesh::in_world(&(small_world() + &tenants));
+    let at_start = reads(&mesh).await;
+    assert!(at_start < TENANTS, "{at_start} reads");
+    assert!(mesh.run_ok(&["admin", "account", "setup", "--tenant", "t499"]).contains("#setup="));
+    let auditor = User::with_roles(&mesh, "t499", "ann", &["tenant_admin", "compliance"]);
+    auditor.until_audit_count("account.setup", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
 async fn the_policies_of_a_zone_resume_after_a_restart_and_share_one_scan() {
     // Together with their audit logs, these fill more than one segment of the table index.

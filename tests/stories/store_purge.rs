@@ -191,7 +191,15 @@ async fn a_purge_rewrites_nothing_after_new_messages_a_restart_or_the_purge_of_a
     }
     let (_embedded, store) = open(dir.path());
     purge_at(&*store, 4, NOW_MS + DEDUPE_MS - 2).await;
+    assert_eq!(rewrites(dir.path()), 1, "an expired dedupe row waits for another cause");
+    store.project(SHARD, vec![deletion(4)]).await.unwrap();
+    purge_at(&*store, 5, NOW_MS + DEDUPE_MS - 2).await;
     markers::assert_absent(dir.path(), &["sender-3"], "sender-2");
+    for _ in 0..2 {
+        purge_at(&*store, 5, NOW_MS + 2 * DEDUPE_MS).await;
+        assert_eq!(rewrites(dir.path()), 3, "the dedupe rows that outlived a scrub have expired");
+    }
+    markers::assert_absent(dir.path(), &["sender-2"], "control");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -268,5 +276,19 @@ async fn the_writes_during_a_rewrite_cause_another_only_if_they_hide_data() {
         });
         assert_eq!(purge(&*store, end).await.purged, REGIONS);
         assert_eq!(rewrites(dir.path()), 1 + usize::from(hides), "{zone:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_version_is_found_anywhere_in_a_run_of_new_messages() {
+    for (seq, slot) in [(1, 0), (2, 0), (2, 2), (3, 2)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (_embedded, store) = open(dir.path());
+        store.project(SHARD, vec![message(seq, slot, "other")]).await.unwrap();
+        purge(&*store, 0).await;
+        assert_eq!(rewrites(dir.path()), 0);
+        store.project(SHARD, (1..=3).map(|seq| message(seq, 1, "new")).collect()).await.unwrap();
+        purge(&*store, 3).await;
+        assert_eq!(rewrites(dir.path()), 1, "message {seq} in slot {slot}");
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of `hearth up --url`, the production server of a team.
 
 mod app_keys;
+mod cold_history;
 mod https;
 mod server;
 

@@ -67,6 +67,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     (
         "core-region",
         &[
+            "cold-history",
             "telemetry",
             "consumer",
             "auth",

@@ -2,6 +2,8 @@
 //!
 //! A packet for each frame and core would cost a busy mesh more than the commits do, so a busy core
 //! sends batches. Reads [wait](super::Heads::catch_up) for the batch that is being held.
+//! A nearby subscriber can ask for a batch as quickly as it could wait for one, so its batches are
+//! paused until it has a read.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,18 +12,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use conversation::known_heads::heads_to_announce;
 use conversation::log::LogFrame;
-use mesh::{Mesh, Sender};
+use mesh::{Mesh, Receiver, Sender};
 use parking_lot::Mutex;
 use tasks::Batching;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
-use wire::stream::Announcement;
+use wire::stream::{Announcement, ToReplica};
 use wire::{Epoch, ShardId, Slot};
 
 /// Time between two lists of terms, which also serve as heartbeats.
 const TERMS_INTERVAL: Duration = Duration::from_millis(600);
 /// Time between the batches of a busy core.
 pub(super) const BATCH_INTERVAL: Duration = Duration::from_millis(10);
+/// Time for which a nearby subscriber receives batches after it has asked for one.
+const RESUMED_FOR: Duration = Duration::from_secs(1);
 /// Number of announcements by which a subscriber may lag. Beyond that, its subscription ends.
 const LAG_MAX: usize = 1_024;
 
@@ -39,6 +43,26 @@ struct TermProgress {
     /// The slot before which all frames have been announced.
     announced: Slot,
     projected: watch::Receiver<Slot>,
+}
+
+/// When a subscriber receives its next announcements.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Immediate,
+    Batched,
+    Paused,
+}
+
+impl Mode {
+    /// Returns the frame that ends the announcements which were held in `previous`, if one is due.
+    fn marker(self, previous: Self) -> Option<Announcement> {
+        match self {
+            Self::Immediate | Self::Paused if self == previous => None,
+            Self::Immediate => Some(Announcement::Batch { is_holding: false }),
+            Self::Batched => Some(Announcement::Batch { is_holding: true }),
+            Self::Paused => Some(Announcement::Paused),
+        }
+    }
 }
 
 /// Announces the frames of one term. Dropping it announces the end of the term.
@@ -71,7 +95,8 @@ impl Announcer {
     /// disconnects or lags.
     pub(crate) async fn serve(
         &self,
-        sender: &mut Sender,
+        mut sender: Sender,
+        mut receiver: Receiver,
         mesh: &Mesh,
         may_see: impl Fn(&ShardId) -> bool,
     ) -> Option<()> {
@@ -79,14 +104,20 @@ impl Announcer {
         let mut heartbeats = mesh.timings().heartbeats(mesh.node(), sender.peer(), TERMS_INTERVAL);
         let origin = mesh.timings().origin.unwrap_or(self.started);
         let mut batching = Batching::new(origin, BATCH_INTERVAL);
-        let mut is_holding = false;
+        let (mut mode, mut pause_at) = (Mode::Immediate, Instant::now());
         loop {
             let (mut ready, mut is_heartbeat) = (Vec::new(), false);
             tokio::select! {
                 biased;
                 _ = heartbeats.tick() => is_heartbeat = true,
-                () = batching.tick(), if is_holding => {}
-                frame = frames.recv(), if !is_holding => ready.push(frame.ok()?),
+                () = batching.tick(), if mode != Mode::Immediate => {}
+                frame = frames.recv(), if mode == Mode::Immediate => ready.push(frame.ok()?),
+                request = receiver.recv() => {
+                    if ToReplica::from_bytes(&request.ok()??).ok()? == ToReplica::Resume {
+                        // The subscriber asks only once, so it needs a marker even after a stall.
+                        (mode, pause_at) = (Mode::Batched, Instant::now() + RESUMED_FOR);
+                    }
+                }
             }
             for _ in 0..frames.len() {
                 ready.push(frames.try_recv().ok()?);
@@ -100,13 +131,20 @@ impl Announcer {
                 terms.retain(|(shard, _)| may_see(shard));
                 sender.feed(Announcement::Terms { terms }.to_bytes()).await.ok()?;
             }
-            let was_holding = is_holding;
+            let is_near = || mesh.min_rtt(sender.peer()).is_some_and(|rtt| rtt < BATCH_INTERVAL);
             // This core's own subscription needs no packets.
-            is_holding = batching.is_active() && sender.peer() != mesh.node();
-            if was_holding || is_holding {
-                sender.feed(Announcement::Batch { is_holding }.to_bytes()).await.ok()?;
+            let next = if !batching.is_active() || sender.peer() == mesh.node() {
+                Mode::Immediate
+            } else if Instant::now() >= pause_at && is_near() {
+                Mode::Paused
+            } else {
+                Mode::Batched
+            };
+            if let Some(marker) = next.marker(std::mem::replace(&mut mode, next)) {
+                sender.send(marker.to_bytes()).await.ok()?;
+            } else if is_heartbeat || mode == Mode::Immediate {
+                sender.flush().await.ok()?;
             }
-            sender.flush().await.ok()?;
         }
     }
 

@@ -54,17 +54,12 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             Ok(ToReplica::Subscribe) => {
                 if peer.role == NodeRole::Core {
                     let may_see = |shard: &ShardId| gate::may_open(&intake.world, shard, &peer);
-                    stopping
-                        .run_until_cancelled(intake.announcer.serve(
-                            &mut sender,
-                            &intake.mesh,
-                            may_see,
-                        ))
-                        .await;
+                    let serving = intake.announcer.serve(sender, receiver, &intake.mesh, may_see);
+                    stopping.run_until_cancelled(serving).await;
                 }
                 return;
             }
-            Ok(ToReplica::Unsupported { .. }) => continue,
+            Ok(ToReplica::Resume | ToReplica::Unsupported { .. }) => continue,
             Ok(ToReplica::Unknown(unknown)) if unknown.is_skippable() => continue,
             Ok(ToReplica::Unknown(unknown)) => {
                 FromOwner::Unsupported { kind: unknown.kind }.to_bytes()

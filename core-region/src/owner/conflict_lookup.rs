@@ -98,7 +98,7 @@ async fn read(
     while end > 0 && !ignores_newer_changes() {
         let after = end.saturating_sub(CHANGES_PER_READ);
         let limit = (end - after) as usize;
-        let page = retry_forever(|| store.placed_changes(id, after, limit)).await;
+        let page = retry_forever(|| cold_history::outline(store, id, after, limit)).await;
         let Some(page) = page.ok().filter(|page| page.len() == limit) else {
             tracing::error!(conversation = %id, after, "failed to read the changes since a fork");
             return None;

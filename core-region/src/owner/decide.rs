@@ -123,13 +123,14 @@ impl Decider {
 
     /// Lets a distant edge acknowledge a new message as soon as its voter knows of the commit (V7).
     /// Reads [wait](super::held_reads) only for messages, so other changes are not eligible.
-    fn send_provisional_ack(&self, entry: &Entry, to: &ReplyTo, outcome: &Outcome) {
+    fn send_provisional_ack(&self, entry: &mut Entry, to: &ReplyTo, outcome: &Outcome) {
         let peer = to.outbox.peer();
         if let (Ok(Answer::Ack(ack)), Some(slot)) = (outcome, entry.last_slot)
             && !ack.duplicate
             && peer.role == NodeRole::Edge
             && self.collector.as_ref().is_some_and(|it| it.acks_early_in(peer.region))
         {
+            entry.provisional_seq = ack.seq;
             to.outbox.provisional(to.rid, Position { epoch: self.epoch, slot }, ack.clone());
         }
     }

@@ -22,6 +22,8 @@ pub(super) struct Entry {
     pub(super) committed_epoch: Epoch,
     /// The last slot of this term that contains a change to the conversation.
     pub(super) last_slot: Option<Slot>,
+    /// The seq of the last message that an edge may have acknowledged before this owner (V7).
+    pub(super) provisional_seq: u64,
     /// The last `ver` that may have changed the membership.
     last_membership_ver: u64,
     /// While this is not zero, read requests cannot be authorized.
@@ -59,6 +61,7 @@ impl Entry {
             last_membership_ver: conversation.head_ver(),
             conversation,
             last_slot: None,
+            provisional_seq: 0,
             membership_changes_uncommitted: 0,
             applied: 0,
             projected: 0,

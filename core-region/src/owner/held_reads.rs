@@ -19,9 +19,16 @@ const HELD_MAX: usize = 4_096;
 
 type Permit = PoolPermit<Option<TenantId>, Option<UserId>>;
 
+struct Held {
+    input: Input,
+    /// The first `seq` in flight, if that message may have been acknowledged (V7).
+    acked_seq: Option<u64>,
+    _permit: Permit,
+}
+
 pub(super) struct HeldReads {
     /// The requests by the slot that they wait for.
-    held: BTreeMap<Slot, Vec<(Input, Permit)>>,
+    held: BTreeMap<Slot, Vec<Held>>,
     shares: Pool<Option<TenantId>, Option<UserId>>,
 }
 
@@ -46,41 +53,47 @@ impl HeldReads {
         if !may_be_ahead || !has_messages || end <= pending.committed() {
             return Some(input);
         }
+        let acked_seq =
+            (entry.provisional_seq > entry.committed_seq).then_some(entry.committed_seq + 1);
         let holder = input.request.holder();
         let Ok(permit) = self.shares.try_acquire(holder.tenant, holder.user, 1) else {
-            return unless_catching_up(input);
+            return if_may_be_stale(input, acked_seq);
         };
-        self.held.entry(end).or_default().push((input, permit));
+        self.held.entry(end).or_default().push(Held { input, acked_seq, _permit: permit });
         None
     }
 
     /// Removes the requests that wait only for slots before `committed`.
     pub(super) fn release(&mut self, committed: Slot) -> Vec<Input> {
         let due = self.held.extract_if(..=committed, |_, _| true);
-        due.flat_map(|(_, inputs)| inputs).map(|(input, _)| input).collect()
+        due.flat_map(|(_, inputs)| inputs).map(|held| held.input).collect()
     }
 
     /// Removes the queries because commits have stalled, and returns those that may be stale.
     pub(super) fn give_up(&mut self) -> Vec<Input> {
-        let is_query =
-            |(input, _): &mut (Input, _)| matches!(input.request, OwnerRequest::Query { .. });
+        let is_query = |held: &mut Held| matches!(held.input.request, OwnerRequest::Query { .. });
         let queries = self.held.values_mut().flat_map(|inputs| inputs.extract_if(.., is_query));
-        queries.filter_map(|(input, _)| unless_catching_up(input)).collect()
+        queries.filter_map(|held| if_may_be_stale(held.input, held.acked_seq)).collect()
     }
 }
 
 /// Rejects a query with which a client catches up, because a stale head would make the client skip
-/// a message or start over. Returns any other request.
-fn unless_catching_up(input: Input) -> Option<Input> {
-    let OwnerRequest::Query {
-        rid,
-        query:
-            Query::Changes { .. } | Query::ChangesOf { .. } | Query::History { after: Some(_), .. },
-        ..
-    } = input.request
-    else {
+/// a message or start over. Also rejects a page that could lack an acknowledged message.
+/// Returns any other request.
+fn if_may_be_stale(input: Input, acked_seq: Option<u64>) -> Option<Input> {
+    let OwnerRequest::Query { rid, ref query, .. } = input.request else { return Some(input) };
+    let catches_up = matches!(
+        query,
+        Query::Changes { .. } | Query::ChangesOf { .. } | Query::History { after: Some(_), .. }
+    );
+    let lacks_ack = matches!(
+        query,
+        Query::History { before, .. } | Query::Thread { before, .. } | Query::Threads { before, .. }
+            if acked_seq.is_some_and(|seq| before.is_none_or(|before| seq < before))
+    );
+    if !catches_up && !lacks_ack {
         return Some(input);
-    };
+    }
     let message = "the newest messages are still being committed; try again";
     input.from.reply(rid, Err(Refusal::new(ErrorCode::HomeUnavailable, message)));
     None

@@ -258,7 +258,8 @@ async fn read(
     let mut conversation = Conversation::empty(id);
     loop {
         let after = conversation.head_ver();
-        let changes = retry_forever(|| store.placed_changes(id, after, CHANGES_MAX)).await?;
+        let changes =
+            retry_forever(|| cold_history::outline(store, id, after, CHANGES_MAX)).await?;
         match conversation.replay(&changes, &shard_starts) {
             Replayed::NeedsStarts(shard) => fetch_starts(store, &mut shard_starts, shard).await?,
             Replayed::All if changes.len() == CHANGES_MAX => {}

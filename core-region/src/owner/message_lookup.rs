@@ -9,7 +9,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use conversation::moving::stamp;
-use conversation::projection::Partition;
+use conversation::projection::{ClusteringKey, Kind, Partition, ReplyRow};
+use conversation::scrub::{PAGE_ROWS, RowQuery};
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use conversation::shard::Starts;
 use store::{Store, StoreError};
@@ -75,11 +76,9 @@ impl MessageLookups {
             });
             let mut unread_root = None;
             if loaded.is_none() && needed.user.is_none() {
-                let found =
-                    retry_unless_cold(|| Box::pin(read_live_root(&store, id, &needed))).await;
-                // Rows from the lost side of a fork would have to be recounted from cold changes.
-                unread_root =
-                    found.ok().flatten().filter(|it| !it.stamps.iter().copied().any(is_abandoned));
+                let attempt =
+                    || Box::pin(read_live_root(&store, id, head_ver, &needed, is_abandoned));
+                unread_root = retry_unless_cold(attempt).await.ok().flatten();
             }
             Fetched::Message(Box::new(FoundMessage { id, needed, generation, loaded, unread_root }))
         }))
@@ -113,14 +112,13 @@ impl MessageLookups {
     }
 }
 
-/// A stranded change was acknowledged, so it waits for cold history instead of being rejected.
+/// A stranded change was acknowledged, so it waits for cold history instead of being rejected. The
+/// salvage has just read the message, so its object is normally cached.
 fn is_salvage(request: &OwnerRequest) -> bool {
     matches!(request, OwnerRequest::Recover { .. })
 }
 
-/// Reads a message. If a row from the lost side of a fork has overwritten its reactions or replies,
-/// they are recounted from the changes up to `head_ver`. Salvage would otherwise apply a stranded
-/// change on top of its own effect.
+/// Reads a message with its valid reactions and replies.
 pub(super) async fn read(
     store: &Arc<dyn Store>,
     id: ConversationId,
@@ -130,19 +128,55 @@ pub(super) async fn read(
 ) -> Result<LoadedMessage, StoreError> {
     let loaded = retry_unless_cold(|| store.message(id, needed)).await?;
     // An expired message keeps only its thread, and its reply count is not shown.
-    if loaded.change.is_none() || !loaded.stamps.iter().copied().any(&is_abandoned) {
+    if loaded.change.is_none() {
         return Ok(loaded);
     }
-    let mut after = loaded.change.as_ref().map_or(head_ver, |sent| sent.ver);
+    recount(store, id, head_ver, needed, loaded, is_abandoned).await
+}
+
+/// If a row from the lost side of a fork has overwritten a message's reactions or replies, recounts
+/// them from the changes up to `head_ver`. Salvage would otherwise apply a stranded change on top of
+/// its own effect.
+async fn recount(
+    store: &Arc<dyn Store>,
+    id: ConversationId,
+    head_ver: u64,
+    needed: &RequiredMessage,
+    loaded: LoadedMessage,
+    is_abandoned: impl Fn(Position) -> bool,
+) -> Result<LoadedMessage, StoreError> {
+    if !loaded.stamps.iter().copied().any(&is_abandoned) {
+        return Ok(loaded);
+    }
+    // A message's `ver` is never below its seq.
+    let mut after = loaded.change.as_ref().map_or(needed.seq, |sent| sent.ver);
+    let mut last_cold_seq = 0;
     let mut recounted = LoadedMessage { change: loaded.change, ..LoadedMessage::default() };
     while after < head_ver {
-        let page = retry_unless_cold(|| store.placed_changes(id, after, CHANGES_PER_READ)).await?;
+        let page =
+            retry_forever(|| cold_history::outline(store, id, after, CHANGES_PER_READ)).await?;
         for (at, change) in &page {
-            if !is_abandoned(stamp(change, *at)) {
+            if let Some(seq) = change.event.expired_seq() {
+                last_cold_seq = seq;
+            } else if !is_abandoned(stamp(change, *at)) {
                 recounted.replay(needed.seq, needed.user.as_ref(), change);
             }
         }
         after += CHANGES_PER_READ as u64;
+    }
+    // Cold replies are known only from the thread's index.
+    let mut from_seq = recounted.last_reply_seq.max(needed.seq) + 1;
+    while from_seq <= last_cold_seq {
+        let keys = [from_seq, last_cold_seq + 1]
+            .map(|seq| ClusteringKey::Pair(needed.seq, seq).to_bytes());
+        let query =
+            RowQuery::Range { kind: Kind::Reply, bucket: Partition::bucket(id, needed.seq), keys };
+        let rows = retry_forever(|| store.raw_rows(&query)).await?;
+        let replies: Vec<_> = rows.iter().filter_map(|row| row.read::<ReplyRow>()).collect();
+        if let Some(last) = replies.iter().rfind(|reply| !is_abandoned(reply.at)) {
+            (recounted.replies, recounted.last_reply_seq) = (last.reply_no, last.seq);
+        }
+        from_seq = replies.get(PAGE_ROWS - 1).map_or(u64::MAX, |last| last.seq + 1);
     }
     Ok(recounted)
 }
@@ -152,10 +186,13 @@ pub(super) async fn read(
 async fn read_live_root(
     store: &Arc<dyn Store>,
     id: ConversationId,
+    head_ver: u64,
     needed: &RequiredMessage,
+    is_abandoned: impl Fn(Position) -> bool,
 ) -> Result<Option<LoadedMessage>, StoreError> {
     let Some(live) = store.without_cold() else { return Ok(None) };
     let (loaded, seq) = (live.message(id, needed).await?, needed.seq);
+    let loaded = recount(store, id, head_ver, needed, loaded, is_abandoned).await?;
     let mut to_seq = if loaded.replies > 0 { 0 } else { seq - 1 };
     while to_seq > 0 {
         for (root, last_seq) in live.threads(id, to_seq).await? {

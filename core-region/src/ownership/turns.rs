@@ -5,19 +5,26 @@
 //! stall in the same way. A turn takes no time on a runtime that has nothing else to do.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
 
 /// With fewer, the last shard of a failover would wait for many rounds on a busy core.
 const SHARDS_PER_TURN: usize = 8;
+/// After a round this long, shards start one at a time, because a heartbeat takes several rounds.
+const SLOW_ROUND: Duration = Duration::from_millis(50);
 
 /// Each shard's runner waits for at most one turn at a time. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Turns(Arc<Semaphore>);
+pub(super) struct Turns {
+    shared: Arc<Semaphore>,
+    exclusive: Arc<Mutex<()>>,
+}
 
 impl Default for Turns {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(SHARDS_PER_TURN)))
+        Self { shared: Arc::new(Semaphore::new(SHARDS_PER_TURN)), exclusive: Arc::default() }
     }
 }
 
@@ -25,14 +32,19 @@ impl Turns {
     /// Waits until the other runnable tasks have been polled since the previous turn. Cancel safe.
     pub(super) async fn wait(&self) {
         // The semaphore is never closed.
-        let _turn = self.0.acquire().await;
+        let _turn = self.shared.acquire().await;
+        let started = Instant::now();
         tokio::task::yield_now().await;
+        if started.elapsed() >= SLOW_ROUND {
+            let _exclusive = self.exclusive.lock().await;
+            tokio::task::yield_now().await;
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::Instant;
+    use futures_util::FutureExt as _;
 
     use super::*;
 
@@ -49,5 +61,15 @@ mod tests {
         }
         assert!(rounds <= 2 * 64 / SHARDS_PER_TURN + 1, "{rounds}");
         assert_eq!(Instant::now(), started);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_rounds_start_one_shard_each() {
+        let turns = Turns::default();
+        let mut shards: Vec<_> = (0..32).map(|_| Box::pin(turns.wait())).collect();
+        while !shards.is_empty() {
+            assert!(shards.extract_if(.., |shard| shard.now_or_never().is_some()).count() <= 1);
+            tokio::time::advance(SLOW_ROUND).await;
+        }
     }
 }

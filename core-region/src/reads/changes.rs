@@ -97,18 +97,16 @@ impl Pages {
         };
         let mut seqs: Vec<u64> = page.iter().filter_map(target).collect();
         seqs.sort_unstable();
-        let read = || self.store.messages_at(conversation, &seqs);
-        let mut targets = retry_within(READ_TIMEOUT, read).await;
-        if matches!(targets, Err(StoreError::ColdUnavailable { .. }))
-            && let Some(live) = self.store.without_cold()
-        {
-            // A deletion stays live until a purge, which first blanks the message's reactions.
+        // The row of a deleted message never moves to cold history.
+        let live = self.store.without_cold().unwrap_or_else(|| self.store.clone());
+        let read = || {
             // Each bucket is read separately, because a read ends at an empty one.
             let buckets = seqs.chunk_by(|a, b| Partition::last_of_bucket(*a) >= *b);
-            let reads: Vec<_> = buckets.map(|seqs| live.messages_at(conversation, seqs)).collect();
-            targets = try_join_all(reads).await.map(|found| found.concat());
-        }
-        let targets = targets?;
+            try_join_all(
+                buckets.map(|seqs| live.messages_at(conversation, seqs)).collect::<Vec<_>>(),
+            )
+        };
+        let targets = retry_within(READ_TIMEOUT, read).await?.concat();
         let messages = targets.iter().filter_map(|change| change.event.message());
         Ok(messages.filter(|message| message.is_deleted()).map(|message| message.seq).collect())
     }

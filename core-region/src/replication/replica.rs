@@ -57,8 +57,7 @@ const VERIFIED_RANGES_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the 
 pub(crate) struct Replica {
     /// Reads only this region's rows.
     pages: Pages,
-    /// Like `pages`, without cold history. Proofs use it, so a cold page is left to the owner, which
-    /// needs no proof and therefore fewer objects.
+    /// Like `pages`, without cold history. Proofs use it, so that they read no objects.
     live: Pages,
     followers: Followers,
     heads: Heads,

@@ -16,7 +16,7 @@ use conversation::shard::{Fork, Nonce, Salvage};
 use store::{Store, StoreError};
 use tasks::Backoff;
 use tokio::sync::mpsc;
-use wire::change::Change;
+use wire::change::{Change, Event};
 use wire::command::Refusal;
 use wire::{ConversationId, Epoch, NodeId, Position, RegionId, ShardId};
 
@@ -123,6 +123,7 @@ impl Salvager {
                 };
                 let changes =
                     self.final_changes(salvage.region(), &rows, revisions.insert(known)).await?;
+                self.fetch_cold_targets(&changes).await?;
                 let at = rows.first().map(|row| row.at).unwrap_or_default();
                 self.recover(requests(at, changes, messages)).await?;
                 SalvageResult::Recovered
@@ -187,6 +188,22 @@ impl Salvager {
         Ok(changes)
     }
 
+    /// Caches the objects with the messages that the changes refer to. While one is unavailable, the
+    /// salvage waits here instead of in a conversation's queue, where it would block sends.
+    async fn fetch_cold_targets(&self, changes: &[Change]) -> Result<(), StoreError> {
+        if self.store.without_cold().is_none() {
+            return Ok(());
+        }
+        for change in changes {
+            let Some(seq) = target_of(&change.event) else { continue };
+            let read = self.store.messages(change.conversation, seq, seq).await;
+            if let Err(error @ StoreError::ColdUnavailable { .. }) = read {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// Reads one row, which follows those of earlier epochs in its slot.
     async fn read_row(&self, region: RegionId, at: Position) -> Result<LogRow, StepError> {
         let (store, mut limit) = (self.store.at(region), 1);
@@ -230,6 +247,19 @@ impl Salvager {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns the seq of the message that the owner loads in order to recover an event.
+fn target_of(event: &Event) -> Option<u64> {
+    if let Event::Revised(revised) = event {
+        Some(revised.message.seq)
+    } else if let Event::Reacted(reacted) = event {
+        Some(reacted.seq)
+    } else if let Event::Pinned(pinned) = event {
+        Some(pinned.seq)
+    } else {
+        event.message()?.draft.thread
     }
 }
 

@@ -8,6 +8,7 @@ use boxed_async::boxed_async;
 use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
 use conversation::log::LogFrame;
 use hearth_core_region::Limits;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use wire::command::UserCommand;
 use wire::stream::{Announcement, Purpose, ToReplica};
@@ -16,6 +17,7 @@ use wire::{ConversationId, Durability, RegionId};
 use super::edge::{Stream, actor, send};
 use super::harness::{Harness, ONE, THREE, node};
 use super::local_reads::head_in;
+use super::store_shim::StoreShim;
 
 /// Records the time at which it receives each frame.
 struct Times(Arc<Mutex<Vec<Instant>>>);
@@ -91,14 +93,54 @@ async fn a_replica_read_never_misses_a_message_whose_announcement_is_held() {
     for (count, id) in (150..).zip(quiet) {
         sent = send_many(&mut stream, busy, sent, count).await;
         assert_eq!(head_in(&edge, 3, &ann, id).await, Some(0));
-        sent = send_many(&mut stream, busy, sent, count - 140).await;
+        // After the longer run, the batches are paused again.
+        let run = if count == 150 { 600 } else { count - 140 };
+        sent = send_many(&mut stream, busy, sent, run).await;
         send_many(&mut stream, id, 0, 1).await;
         // The replica may also refer the reader to the owner.
         assert_ne!(head_in(&edge, 3, &ann, id).await, Some(0));
     }
     let released = async {
-        let release = Announcement::Batch { is_holding: false }.to_bytes();
-        while announcements.recv().await.unwrap().unwrap() != release {}
+        let mut markers = Vec::new();
+        while markers.last() != Some(&Announcement::Batch { is_holding: false }) {
+            let next =
+                Announcement::from_bytes(&announcements.recv().await.unwrap().unwrap()).unwrap();
+            if matches!(next, Announcement::Batch { .. } | Announcement::Paused) {
+                markers.push(next);
+            }
+        }
+        assert_eq!(markers[..markers.len() - 1], [Announcement::Paused], "it asked for no batch");
     };
     tokio::time::timeout(Duration::from_secs(1), released).await.expect("batching began and ended");
+
+    assert_eq!(head_in(&edge, 3, &ann, quiet[0]).await, Some(1));
+    send_many(&mut stream, busy, sent, 600).await;
+    send_many(&mut stream, quiet[0], 1, 1).await;
+    harness.kill(&node("r1/core/1"));
+    assert_ne!(head_in(&edge, 3, &ann, quiet[0]).await, Some(1), "a paused source has crashed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_distance_the_messages_behind_a_commit_share_frames() {
+    let (mut harness, times) = (Harness::empty(ONE), Arc::<Mutex<Vec<_>>>::default());
+    let shared = times.clone();
+    harness.consumers = Consumers::new().with(move || Times(shared.clone()));
+    let (core, (gate, open)) = (node("r1/core/1"), watch::channel(true));
+    let store = StoreShim::gated(harness.store(core.region), open, Arc::default());
+    harness.add_with(&core, store, Limits::default().without_distance());
+    let (shard, edge) = (harness.shard(1, 0), harness.edge(&node("r1/edge/1")));
+    let (ann, id) = (actor("demo", "ann"), edge.group_in(shard));
+    edge.create(&ann, id, &[]).await;
+    let mut stream = edge.open(shard).await;
+    gate.send_replace(false);
+    for n in 0..12 {
+        stream.start(&ann, id, send(&format!("m-{n}"), "x")).await;
+        stream.flush().await;
+        sleep(Duration::from_millis(1)).await;
+    }
+    gate.send_replace(true);
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(edge.history(&ann, id).await.len(), 12);
+    let frames = times.lock().unwrap().len() - 1;
+    assert!((2..=5).contains(&frames), "{frames} frames for 12 messages");
 }

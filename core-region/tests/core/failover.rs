@@ -25,7 +25,7 @@ const AWAY: RegionId = RegionId(2);
 const FAR: RegionId = RegionId(3);
 
 /// Returns limits with a lease duration of two seconds.
-fn limits() -> Limits {
+pub(crate) fn limits() -> Limits {
     let clocks = ClockError { rate_ppm_max: 10_000, granularity: Duration::from_millis(1) };
     let lease = Timing::new(Duration::from_secs(2), Duration::from_millis(100), clocks).unwrap();
     Limits { lease, committed_every: Duration::from_millis(20), ..Limits::default() }

@@ -1,5 +1,7 @@
 //! Tests for the state that a failover and its salvage leave behind.
 
+mod cold;
+
 use std::time::Duration;
 
 use conversation::log::LogFrame;
@@ -70,12 +72,17 @@ impl Outage {
         self.harness.cores[&node("r2/core/1")].core.fail_over(HOME, true).await.unwrap()
     }
 
-    /// Replicates the rows of the stranded changes, and then lets the salvage run to its end.
-    async fn salvage(&self) {
+    async fn replicate_stranded_rows(&self) {
         let store = self.harness.store(AWAY);
         let log = self.harness.store(HOME).read_log(self.shard, Slot(0), 1_000).await.unwrap();
         let frames: Vec<_> = log.iter().map(|row| LogFrame::from_row(row).unwrap()).collect();
         store.project(self.shard, project_all(&frames)).await.unwrap();
+    }
+
+    /// Replicates the rows of the stranded changes, and then lets the salvage run to its end.
+    async fn salvage(&self) {
+        self.replicate_stranded_rows().await;
+        let store = self.harness.store(AWAY);
         self.harness.simulated().heal(HOME, AWAY);
         let closed = async {
             while !store.lease(self.shard).await.unwrap().forks.is_empty() {

@@ -5,6 +5,7 @@ mod cold;
 mod early_reads;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use boxed_async::boxed_async;
@@ -278,6 +279,62 @@ async fn a_stalled_owner_serves_stale_views_but_lets_no_client_catch_up() {
     assert_eq!(page.unwrap_err().code, ErrorCode::HomeUnavailable);
     let head = stream.query(Some(&ann()), id, Query::Membership).await.unwrap();
     assert!(matches!(head, Ok(Answer::Membership { head_seq: 1, .. })), "{head:?}");
+}
+
+/// A store whose appends to the zone hang once the flag is set. Votes and reads still succeed.
+struct StalledAppends(Arc<dyn Store>, Arc<AtomicBool>);
+
+#[boxed_async]
+impl Layer for StalledAppends {
+    fn below(&self) -> &Arc<dyn Store> {
+        &self.0
+    }
+
+    fn over(&self, below: Arc<dyn Store>) -> Self {
+        Self(below, Arc::default())
+    }
+
+    async fn append(
+        &self,
+        shard: ShardId,
+        at: wire::Position,
+        frame: bytes::Bytes,
+    ) -> Result<(), StoreError> {
+        if self.1.load(Ordering::Relaxed) {
+            std::future::pending::<()>().await;
+        }
+        self.0.append(shard, at, frame).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_owner_serves_the_newest_page_unless_it_may_lack_an_acknowledged_message() {
+    for is_early in [false, true] {
+        let is_stalled = Arc::new(AtomicBool::new(false));
+        let mut scene = Scene::with_cores(THREE, |harness| {
+            for core in ["r1/core/1", "r2/core/1", "r3/core/1"].map(node) {
+                let store = StalledAppends(harness.store(core.region), is_stalled.clone());
+                harness.add_with(&core, Arc::new(Layered(store)), Limits::default());
+            }
+        })
+        .await;
+        let (far, id) = (scene.edge_in_region_two().await, scene.id);
+        let mut sender = if is_early { &far } else { &scene.edge }.open(id.shard).await;
+        let mut reader = scene.edge.open(id.shard).await;
+        is_stalled.store(true, Ordering::Relaxed);
+        sender.start(&ann(), id, send("a", "x")).await;
+        sender.flush().await;
+        sleep(2 * ONE_WAY).await;
+        for (before, is_rejected) in [(None, is_early), (Some(3), is_early), (Some(2), false)] {
+            let query = Query::History { before, after: None, limit: 9, notes: false };
+            let code = reader.query(Some(&ann()), id, query).await.unwrap().err().map(|it| it.code);
+            assert_eq!(
+                code,
+                is_rejected.then_some(ErrorCode::HomeUnavailable),
+                "before {before:?}"
+            );
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -231,8 +231,7 @@ async fn with_the_setting_removed_every_service_still_reads_and_deletes_cold_his
     let is_empty = || async { olga.history(&chat.id, 0).await.is_empty().then_some(()) };
     eventually("the messages to expire", is_empty).await;
     mesh.purge("eu");
-    assert_eq!(files(&folder(&mesh, EU)).len(), 1, "only the changes are left");
-    assert!(markers::find(&folder(&mesh, EU), &[KEPT, "filler"]).is_empty());
+    assert!(files(&folder(&mesh, EU)).is_empty());
     assert_eq!(copy_of(&olga, &hold).await.texts(&chat.id)[0], KEPT);
 }
 
@@ -298,7 +297,7 @@ async fn encrypted_objects_survive_a_move_a_rotation_damage_a_failover_and_a_res
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cold-history"]
-async fn an_accepted_loss_does_not_count_cold_history_as_lost() {
+async fn an_accepted_loss_does_not_count_even_unavailable_cold_history_as_lost() {
     let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
     let chat = Chat::in_mesh(&mesh, "region").await;
     let before = chat.pages(&officer(&mesh)).await;
@@ -311,6 +310,10 @@ async fn an_accepted_loss_does_not_count_cold_history_as_lost() {
     mesh.stop();
     replace(&shelf.path().join(EU), &region);
     assert_fails(mesh.command(&["up"]), "--accept-loss").await;
+    let object = files(&folder(&mesh, EU)).remove(0);
+    let intact = fs::read(&object).unwrap();
+    fs::remove_file(&object).unwrap();
     mesh.start_adding(&["--accept-loss=eu-west"]);
+    fs::write(&object, intact).unwrap();
     assert_eq!(chat.pages(&officer(&mesh)).await, before);
 }

@@ -20,6 +20,7 @@ use wire::{Epoch, ErrorCode, ShardId, Slot};
 
 use crate::clock;
 use crate::lease_renewal::TimedLease;
+use crate::limits::Limits;
 use crate::votes::{Traces, VoteCollector};
 
 /// Initial backoff before retrying an append or a fence read whose outcome is unknown. It doubles
@@ -83,6 +84,7 @@ pub(in crate::owner) struct Pipeline {
     /// `None` unless the term commits by votes.
     collector: Option<Arc<VoteCollector>>,
     in_flight_max: usize,
+    pacing_delay_min: Duration,
     /// Frames whose votes are being collected.
     pub(in crate::owner) ballots: FuturesUnordered<Operation<(Slot, Votes)>>,
     /// Appends in progress.
@@ -114,7 +116,7 @@ impl Pipeline {
         shard: ShardId,
         lease: Option<watch::Receiver<TimedLease>>,
         collector: Option<Arc<VoteCollector>>,
-        in_flight_max: usize,
+        limits: &Limits,
     ) -> Self {
         let label = shard.to_string();
         Self {
@@ -124,7 +126,8 @@ impl Pipeline {
             lease: lease.filter(|_| term.ack_by.uses_timed_lease()),
             collector,
             ballots: FuturesUnordered::new(),
-            in_flight_max: in_flight_max.max(1),
+            in_flight_max: limits.frames_in_flight.max(1),
+            pacing_delay_min: limits.pacing_delay_min,
             appends: FuturesUnordered::new(),
             fence_reads: FuturesUnordered::new(),
             last_launch: None,
@@ -157,7 +160,7 @@ impl Pipeline {
         // A stall must not slow the pace for long after it has ended.
         let gap_min = spread(self.in_flight_max as f64).min(3 * PACING_DELAY_MAX);
         let gap = spread(TARGET_IN_FLIGHT).min(PACING_DELAY_MAX).max(gap_min);
-        let next = launched + gap;
+        let next = launched + gap.max(self.pacing_delay_min);
         if Instant::now() >= next { Launch::Now } else { Launch::At(next) }
     }
 

@@ -248,7 +248,7 @@ pub struct PurgeStatus {
     /// Why old messages could not be moved to cold history, or a copy of it could not be replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cold_history_error: Option<String>,
-    /// The number of message and change rows that moved, if the zone has cold history.
+    /// The number of message rows that moved, if the zone has cold history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_rows: Option<u64>,
 }

@@ -8,6 +8,7 @@
 //! SWIM probes one node at a time, so it is slow to detect many simultaneous failures. Link health
 //! reveals them sooner: if the link to a node goes silent and no peer reports a working link to it,
 //! the node is suspected without a probe. It then has a short grace period to recover.
+//! While all links are active, a probe would reveal nothing, so the pools probe only rarely.
 //!
 //! SWIM trusts every sender, but a certificate can be stolen, so `filter` decides which updates to
 //! accept.
@@ -45,6 +46,8 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Gossip {
     ctx: Arc<NodeContext>,
     pools: [Pool; 2],
+    /// Whether every peer and member had an active link at the last check.
+    is_fully_linked: bool,
     membership: watch::Sender<Arc<Membership>>,
 }
 
@@ -65,7 +68,7 @@ impl Gossip {
             Pool::new(Scope::Region(ctx.node.region), me.clone(), &ctx.timings.region, seed);
         let wide = Pool::new(Scope::Wide, me, &ctx.timings.wide, seed.wrapping_add(1));
         let pools = [region, wide].map(|pool| pool.aligned_with(ctx.timings.origin));
-        let mut gossip = Self { ctx, pools, membership };
+        let mut gossip = Self { ctx, pools, is_fully_linked: false, membership };
         gossip.publish();
         gossip
     }
@@ -93,10 +96,15 @@ impl Gossip {
                 () = sleep_until(next) => {
                     let now = Instant::now();
                     self.suspect();
-                    self.pools.iter_mut().for_each(|pool| pool.fire_timers(now));
+                    for pool in &mut self.pools {
+                        pool.fire_timers(now, |node| self.ctx.peers.is_presumed_alive(node));
+                    }
                 }
-                _ = announce.tick() => self.announce(),
-                _ = suspect_tick.tick() => self.suspect(),
+                _ = announce.tick() => {
+                    self.announce();
+                    self.suspect();
+                }
+                _ = suspect_tick.tick(), if !self.is_fully_linked => self.suspect(),
                 Ok(()) = links.changed() => self.suspect(),
                 changed = draining.changed() => {
                     if changed.is_err() {
@@ -147,7 +155,11 @@ impl Gossip {
                     }
                 }
             }
-            Event::LinkWithdrawn => self.suspect(),
+            Event::LinkWithdrawn => {
+                // If this node was suspended, the response to a probe reveals that it was declared dead.
+                self.pools.iter_mut().for_each(Pool::resume_probes);
+                self.suspect();
+            }
             Event::Left { peer, incarnation } => {
                 let left =
                     |member: &Member| member.node == peer && member.incarnation <= incarnation;
@@ -165,11 +177,22 @@ impl Gossip {
 
     /// Suspects nodes that no peer receives packets from, and declares them down if that persists.
     fn suspect(&mut self) {
-        let (now, silent) = (Instant::now(), self.ctx.peers.silent_peers());
+        let NodeContext { peers, timings, .. } = &*self.ctx;
+        let (now, silent) = (Instant::now(), peers.silent_peers(timings.silence_grace));
         let admission = self.ctx.admission();
+        let is_linked = |member: &Member| {
+            peers.link(&member.node).is_some_and(|link| member.started_as(link.incarnation))
+        };
+        self.is_fully_linked =
+            peers.are_all_active() && self.pools.iter().flat_map(Pool::members).all(is_linked);
         for pool in &mut self.pools {
             pool.declare_down(|member| !admission.allows(&member.node));
-            pool.suspect_silent(&silent, now, self.ctx.timings.silence_grace);
+            pool.suspect_silent(&silent, now, |node| {
+                timings.silence_grace * peers.grace_factor(node)
+            });
+            if !self.is_fully_linked {
+                pool.resume_probes();
+            }
         }
     }
 

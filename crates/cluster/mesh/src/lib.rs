@@ -7,8 +7,8 @@
 //! One node dials (`dial`) and the other accepts (`accept`). Both present certificates (`tls`,
 //! `proof`) and send a hello that must match the certificate (`handshake`). If both dialed, the
 //! peer table keeps one of the two links. `link_driver` then serves the link: it accepts streams
-//! (`streams`), passes datagrams to `gossip`, and monitors the link's health. When the link is
-//! lost, `dial` starts over. Autoscaled edges need not be listed (`edge_pool`), and can share a
+//! (`streams`) and passes datagrams to `gossip`, while `link_health` detects silence. When the link
+//! is lost, `dial` starts over. Autoscaled edges need not be listed (`edge_pool`), and can share a
 //! certificate (`wildcard`).
 //!
 //! # Channel lifecycle
@@ -65,6 +65,7 @@ mod incarnation;
 mod liar_tests;
 mod link;
 mod link_driver;
+mod link_health;
 mod loopback;
 mod membership;
 mod node;
@@ -80,6 +81,7 @@ mod relay;
 mod review;
 mod routes;
 mod sampler;
+mod silence_clock;
 mod socket;
 mod stream_header;
 mod streams;

@@ -1,18 +1,20 @@
 //! The state of one direct connection to a peer.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use quinn::Connection;
 use tasks::clock;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use wire::NodeId;
 use wire::stream::{Hello, WorldDigests};
 use wire::version::Features;
 
 use crate::codes;
+use crate::silence_clock::SilenceClock;
 use crate::wall_clock::signed_difference;
 
 /// Minimum time that a superseded link stays open, because the peer may be opening a channel on it.
@@ -38,6 +40,9 @@ pub(crate) struct Link {
     world: Mutex<WorldDigests>,
     /// The peer's wall clock minus ours, in milliseconds. `None` until the peer reports its time.
     clock_difference: Mutex<Option<i64>>,
+    pub(crate) silence: Mutex<SilenceClock>,
+    /// The sent bytes that have been added to the metrics.
+    pub(crate) counted_bytes: AtomicU64,
     healthy: AtomicBool,
     recently_active: AtomicBool,
     uses: AtomicUsize,
@@ -62,6 +67,8 @@ impl Link {
             replace_at: Mutex::default(),
             world: Mutex::new(hello.world.clone()),
             clock_difference: Mutex::default(),
+            silence: Mutex::new(SilenceClock::new(Instant::now())),
+            counted_bytes: AtomicU64::new(0),
             healthy: AtomicBool::new(true),
             recently_active: AtomicBool::new(true),
             uses: AtomicUsize::new(0),

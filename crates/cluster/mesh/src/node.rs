@@ -25,6 +25,7 @@ use crate::context::{ACCEPT_QUEUE, Arrival, CALL_QUEUE, NodeContext, RELAYED_MAX
 use crate::error::{OpenError, StartError};
 use crate::gossip::Gossip;
 use crate::gossip_handle::GossipHandle;
+use crate::link_health;
 use crate::membership::Membership;
 use crate::open::{self, Route};
 use crate::options::{MeshOptions, Timings};
@@ -143,6 +144,7 @@ impl Mesh {
         });
         let gossip = Gossip::new(ctx.clone(), membership_out, ctx.random());
         ctx.spawn("gossip", gossip.run(events));
+        ctx.spawn("link health", link_health::watch(ctx.clone()));
         ctx.spawn("clock", clock_watch::watch(ctx.clone()));
         ctx.spawn("accept", accept::accept(ctx.clone()));
         for (peer, addr) in peers {

@@ -95,7 +95,7 @@ pub struct Timings {
     /// more than twice `keep_alive`.
     pub link_silent: Duration,
     /// Grace period before a node whose links are all silent is declared down. Must exceed the
-    /// longest round trip.
+    /// longest round trip. It is multiplied for a link that has stalled repeatedly.
     pub silence_grace: Duration,
     /// Silence after which a link is lost and its channels break.
     pub link_idle: Duration,
@@ -114,7 +114,7 @@ pub struct Timings {
 /// at most about 2 x `probe_period` + `probe_period` + `suspicion`.
 #[derive(Clone, Debug)]
 pub struct PoolTimings {
-    /// Interval at which each node probes one other node.
+    /// Interval at which each node probes one other node, after a change or a link problem.
     pub probe_period: Duration,
     /// Timeout of a direct probe, after which three other members probe the node indirectly. Must
     /// exceed the longest round trip.

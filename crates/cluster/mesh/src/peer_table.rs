@@ -55,6 +55,8 @@ struct Peer {
     dial_now: Arc<Notify>,
     reported: BTreeMap<NodeId, Duration>,
     reported_at: Option<Instant>,
+    /// Since when the peer reports that it no longer receives this node's packets.
+    one_way_since: Option<Instant>,
 }
 
 /// Identifies a link that was lost.
@@ -253,6 +255,8 @@ impl PeerTable {
         let replaced = peer.link.replace(link.clone());
         peer.failures = 0;
         peer.last_error.clear();
+        peer.reported.remove(&self.me);
+        peer.one_way_since = None;
         drop(peers);
         self.notify_change();
         match replaced {
@@ -292,11 +296,14 @@ impl PeerTable {
         removable
     }
 
-    /// Builds the link report for `to`: our other links that received a packet recently, with their
-    /// round-trip times in microseconds.
+    /// Builds the link report for `to`: our links that received a packet recently, with their
+    /// round-trip times in microseconds. A one-way link is reported only to its own peer.
     pub(crate) fn report(&self, to: &NodeId) -> Vec<(NodeId, u32)> {
-        let links =
-            self.links().into_iter().filter(|link| link.peer != *to && link.is_recently_active());
+        let peers = self.peers.lock();
+        let others =
+            peers.iter().filter(|(node, peer)| *node != to && peer.one_way_since.is_none());
+        let listed = peers.get_key_value(to).into_iter().chain(others);
+        let links = listed.filter_map(|(_, peer)| peer.active_link());
         let report = links.map(|link| {
             (link.peer.clone(), u32::try_from(link.rtt().as_micros()).unwrap_or(u32::MAX))
         });
@@ -310,21 +317,54 @@ impl PeerTable {
         let links = links.into_iter().map(|(node, us)| (node, Duration::from_micros(us.into())));
         let before = std::mem::replace(&mut peer.reported, links.collect());
         peer.reported_at = Some(Instant::now());
+        let was_one_way = peer.one_way_since.is_some();
+        if peer.reported.contains_key(&self.me) {
+            peer.one_way_since = None;
+        } else if before.contains_key(&self.me) {
+            peer.one_way_since = peer.reported_at;
+            if let Some(link) = &peer.link {
+                link.silence.lock().on_silence_reported(Instant::now());
+            }
+        }
+        if was_one_way != peer.one_way_since.is_some() {
+            self.activity.send_replace(());
+        }
         before.keys().any(|node| !peer.reported.contains_key(node))
     }
 
-    /// Returns the peer incarnations whose link is silent or lost and to which no other peer
-    /// reports a link. Returns nothing if this node has several peers and no healthy link at all,
-    /// because it may itself be isolated.
-    pub(crate) fn silent_peers(&self) -> Vec<(NodeId, u64)> {
+    /// Returns whether the link to every known peer is active in both directions.
+    pub(crate) fn are_all_active(&self) -> bool {
         let peers = self.peers.lock();
+        peers.values().all(|peer| peer.active_link().is_some() && peer.one_way_since.is_none())
+    }
+
+    /// See [`crate::silence_clock::SilenceClock::grace_factor`].
+    pub(crate) fn grace_factor(&self, node: &NodeId) -> u32 {
+        self.link(node).map_or(1, |link| link.silence.lock().grace_factor())
+    }
+
+    /// Returns whether the link to `node` shows that it is at worst slow: the link is healthy in
+    /// both directions, or has repeatedly recovered.
+    pub(crate) fn is_presumed_alive(&self, node: &NodeId) -> bool {
+        let works = |peer: &Peer| peer.is_healthy() && peer.one_way_since.is_none();
+        self.grace_factor(node) > 1 || self.peers.lock().get(node).is_some_and(works)
+    }
+
+    /// Returns the peer incarnations whose link is silent, lost or one-way for `one_way_max`, and
+    /// to which no other peer reports a link. Returns nothing if this node has several peers and no
+    /// working link at all, because it may itself be isolated.
+    pub(crate) fn silent_peers(&self, one_way_max: Duration) -> Vec<(NodeId, u64)> {
+        let peers = self.peers.lock();
+        let works = |peer: &Peer| {
+            peer.is_healthy() && peer.one_way_since.is_none_or(|at| at.elapsed() < one_way_max)
+        };
         let silent = peers.iter().filter_map(|(node, peer)| match &peer.link {
-            Some(link) if link.is_healthy() => None,
+            Some(_) if works(peer) => None,
             Some(link) => Some((node, link.incarnation)),
             None => peer.lost.map(|lost| (node, lost.incarnation)),
         });
         let silent: Vec<_> = silent.collect();
-        if silent.is_empty() || (peers.len() > 1 && !peers.values().any(Peer::is_healthy)) {
+        if silent.is_empty() || (peers.len() > 1 && !peers.values().any(works)) {
             return Vec::new();
         }
         let reporters = || peers.values().filter(|peer| peer.is_healthy() && peer.has_reported());
@@ -368,6 +408,10 @@ impl PeerTable {
 }
 
 impl Peer {
+    fn active_link(&self) -> Option<&Arc<Link>> {
+        self.link.as_ref().filter(|link| link.is_recently_active())
+    }
+
     fn is_healthy(&self) -> bool {
         self.link.as_ref().is_some_and(|link| link.is_healthy())
     }

@@ -3,6 +3,7 @@
 //! Each conversation keeps the results of its sends for 30 days. The most recent are cached in
 //! memory, and all of them are in the store's projection.
 
+mod known;
 mod preload;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -16,6 +17,7 @@ use wire::message::Message;
 use wire::{ClientMsgId, Epoch, Position, UserId};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use self::known::KnownHashes;
 use self::preload::Unread;
 pub use self::preload::{Preload, PreloadedPage};
 
@@ -120,9 +122,9 @@ pub fn fingerprint_of_removal(seq: u64, emoji: &str, of: &Reactors) -> u64 {
 
 /// Number of recent sends per conversation whose results are cached in memory.
 pub const DEDUPE_RECENT: usize = 512;
-/// Maximum number of send hashes kept per conversation (8 bytes each, plus table overhead). When
-/// the set is full, only the recent sends are kept and the others must be preloaded again.
-pub const DEDUPE_KNOWN: usize = 448 * 1_024;
+/// Maximum number of send hashes kept per conversation. When the set is full, only the recent sends
+/// are kept and the others must be preloaded again.
+pub const DEDUPE_KNOWN: usize = 10_000_000;
 
 /// The in-memory deduplication cache: the results of the most recent sends, and hashes of earlier
 /// ones.
@@ -136,7 +138,7 @@ pub struct Dedupe {
     recent: HashMap<u64, (UserId, ClientMsgId, DedupeEntry), IdentityHash>,
     order: VecDeque<u64>,
     /// Key hashes of known sends. Always includes those in `recent`.
-    known: HashSet<u64, IdentityHash>,
+    known: KnownHashes,
     /// `None` while `known` covers every change.
     unread: Option<Unread>,
 }
@@ -145,7 +147,7 @@ impl Dedupe {
     /// Creates the cache for a conversation that has no sends yet.
     #[must_use]
     pub fn complete() -> Self {
-        let (recent, known) = (HashMap::default(), HashSet::default());
+        let (recent, known) = (HashMap::default(), KnownHashes::Exact(HashSet::default()));
         Self { recent, order: VecDeque::new(), known, unread: None }
     }
 
@@ -160,7 +162,7 @@ impl Dedupe {
     #[must_use]
     pub fn is_surely_new(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> bool {
         self.unread.is_none_or(|unread| unread.has_expired)
-            && !self.known.contains(&key_hash(sender, client_msg_id))
+            && !self.known.may_contain(key_hash(sender, client_msg_id))
     }
 
     /// Like [`Dedupe::is_surely_new`], regardless of the window.
@@ -177,7 +179,7 @@ impl Dedupe {
         self.recent.capacity() * recent
             + self.recent.len() * ID_HEAP_BYTES
             + self.order.capacity() * size_of::<u64>()
-            + self.known.capacity() * (size_of::<u64>() + 1) * 8 / 7
+            + self.known.estimated_bytes()
     }
 
     /// Returns the result of this send if it is cached.
@@ -295,7 +297,7 @@ mod tests {
         let (sender, id) = send_key(999_999);
         assert!(!Dedupe::partial(1).is_surely_new(&sender, &id));
         let mut dedupe = Dedupe::complete();
-        dedupe.known.extend((0..DEDUPE_KNOWN - DEDUPE_RECENT).map(|n| xxh3_64(&n.to_le_bytes())));
+        dedupe.known = KnownHashes::empty_filter(DEDUPE_KNOWN - DEDUPE_RECENT);
         for n in 0..=DEDUPE_RECENT {
             let (sender, id) = send_key(n);
             dedupe.insert(&sender, &id, entry(1));

@@ -322,7 +322,7 @@ impl RowBuilder {
         self.mentions(conversation, message, at);
         if let (Some(root), Some(replies)) = (message.draft.thread, message.reply_no) {
             self.put(&ThreadRow { conversation, root, replies, last_seq: seq, at }, at);
-            self.put(&ReplyRow { conversation, root, seq }, at);
+            self.put(&ReplyRow { conversation, root, seq, reply_no: replies, at }, at);
             self.put(&NewestReplyRow { conversation, seq }, at);
             let involved = message.draft.mentions.iter().chain([&message.sender]);
             self.followers(conversation, message, involved, at);

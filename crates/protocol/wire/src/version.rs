@@ -18,7 +18,7 @@ use crate::command::Refusal;
 /// keyspaces, services directories, buckets, search indexes, backups and peers with another format
 /// are rejected. Increment it for any change that the previous build would misread, or that
 /// misreads the previous build's data.
-pub const FORMAT: u32 = 12;
+pub const FORMAT: u32 = 13;
 
 /// The kind of the query that needs [`Feature::Test`]. No owner implements it.
 pub const TEST_QUERY_KIND: u16 = u16::MAX;

@@ -84,6 +84,10 @@ pub use stored_tenant::stored_tenant;
 pub use table::Table;
 pub use worker::Worker;
 
+/// A write to this table requests a rebuild of the search indexes. The log delivers it to every node,
+/// including nodes that are currently down.
+pub const SEARCH_REBUILD_TABLE: &str = "search/rebuild";
+
 /// A started service: the consumers and the call handler that its node must run.
 #[derive(Default)]
 pub struct Service {

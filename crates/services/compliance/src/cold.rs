@@ -1,6 +1,7 @@
 //! Runs the [`Archiver`] as a step of each purge. Every region of a zone keeps a copy of each object
 //! in the storage of this service.
 
+mod fence;
 mod storage;
 
 use std::fmt::Display;
@@ -10,11 +11,11 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use cold_history::catalogue::Revision;
 use cold_history::{Archiver, Chat, object};
-use conversation::projection::Kind;
 use futures_util::future::{BoxFuture, ready};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use service::{ServiceClient, bad_request};
+use service::{SEARCH_REBUILD_TABLE, ServiceClient, bad_request};
 use store::{SettledLog, Store};
+use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use topology::world::Zone;
 use wire::command::{Answer, Query, Refusal};
@@ -32,6 +33,8 @@ use crate::zone_scan::{self, unreadable};
 const CONCURRENT_LOOKUPS_MAX: usize = 64;
 /// Each conversation has one bucket in memory.
 const CONCURRENT_CHATS_MAX: usize = 4;
+/// Further errors are only logged.
+const REPORTED_BYTES_MAX: usize = 8 << 10;
 /// A purge moves new buckets for at most this long, so that a backlog does not delay attestations.
 const ARCHIVING_TIME_MAX: Duration = Duration::from_secs(6 * 3_600);
 
@@ -64,7 +67,6 @@ pub(crate) struct ColdHistory<'a> {
 pub(crate) struct LongChat {
     chat: Chat,
     head_seq: u64,
-    head_ver: u64,
     is_closed: bool,
 }
 
@@ -129,7 +131,7 @@ impl<'a> ColdHistory<'a> {
         let first_seq = if is_closed { u64::MAX } else { rows.first_seq() };
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
         let chat = Chat { id, first_seq, settled_before };
-        Ok(Some(LongChat { chat, head_seq, head_ver, is_closed }))
+        Ok(Some(LongChat { chat, head_seq, is_closed }))
     }
 
     /// Replaces a conversation's objects that no region has with placeholders.
@@ -141,7 +143,14 @@ impl<'a> ColdHistory<'a> {
             return Err(unknown());
         }
         let long = self.long_chat(id, &[]).await?.ok_or_else(unknown)?;
-        self.archiver.accept_loss(&long.chat, long.head_ver).await.map_err(failed)
+        let accepted = self.archiver.accept_loss(&long.chat).await.map_err(failed);
+        // The search indexes still have the lost text, which no erasure would find any more.
+        let context = &self.shared.context;
+        let facts = context.store.outline(id).await.map_err(unreadable)?.facts;
+        if let Some(facts) = facts.filter(|_| !long.is_closed) {
+            context.table(&facts.tenant, SEARCH_REBUILD_TABLE).put("lost_ms", &unix_ms()).await?;
+        }
+        accepted
     }
 
     /// Retires the objects that contain hidden data. The zone must be scrubbed and projected.
@@ -170,24 +179,21 @@ impl<'a> ColdHistory<'a> {
 
     async fn archive_chat(
         &self,
-        LongChat { chat, head_seq, head_ver, is_closed }: LongChat,
+        LongChat { chat, head_seq, is_closed }: LongChat,
         before_ms: u64,
         deadline: Instant,
     ) -> Result<(), Refusal> {
         if is_closed || Instant::now() >= deadline {
             return Ok(());
         }
-        // The age of a change is read from its message, which is cheaper before that has moved.
-        for (kind, head) in [(Kind::Change, head_ver), (Kind::Message, head_seq)] {
-            let mut due = self.archiver.due(&chat, kind, head, before_ms).await.map_err(failed)?;
-            if !due.is_empty() && chat.id.shard.durability == Durability::Region {
-                let head = self.head_at_owner(chat.id, kind).await?;
-                due.retain(|first| first + SEQS_PER_BUCKET <= head);
-            }
-            for first in due {
-                if Instant::now() < deadline {
-                    self.archiver.archive(&chat, kind, first).await.map_err(failed)?;
-                }
+        let mut due = self.archiver.due(&chat, head_seq, before_ms).await.map_err(failed)?;
+        if !due.is_empty() && chat.id.shard.durability == Durability::Region {
+            let head = self.head_at_owner(chat.id).await?;
+            due.retain(|first| first + SEQS_PER_BUCKET <= head);
+        }
+        for first in due {
+            if Instant::now() < deadline {
+                self.archiver.archive(&chat, first).await.map_err(failed)?;
             }
         }
         Ok(())
@@ -195,13 +201,13 @@ impl<'a> ColdHistory<'a> {
 
     /// A stored head may be from the lost side of a fork. The rows beyond the real one must stay in
     /// the store, where scrubs remove them.
-    async fn head_at_owner(&self, id: ConversationId, kind: Kind) -> Result<u64, Refusal> {
+    async fn head_at_owner(&self, id: ConversationId) -> Result<u64, Refusal> {
         let query = Query::History { before: None, after: None, limit: 1, notes: false };
         let answer = self.shared.context.query(id, None, query).await?;
-        let Answer::History { head_seq, head_ver, .. } = answer else {
+        let Answer::History { head_seq, .. } = answer else {
             return Err(Refusal::new(ErrorCode::Internal, "unexpected response to a query"));
         };
-        Ok(if kind == Kind::Message { head_seq } else { head_ver })
+        Ok(head_seq)
     }
 
     /// Deletes this region's copies of the objects that are no longer used.
@@ -229,21 +235,30 @@ impl<'a> ColdHistory<'a> {
             let directory = object::directory(id);
             let names = storage.children(&directory).await?;
             for name in self.archiver.garbage(id, names).await.map_err(bad_request)? {
-                storage.delete_under(&format!("{directory}/{name}")).await?;
+                let path = format!("{directory}/{name}");
+                fence::check_idle(&storage.storage, &path, unix_ms()).await?;
+                storage.delete_under(&path).await?;
             }
         }
         Ok(())
     }
 }
 
-/// Processes all conversations, and returns the first error.
+/// Processes all conversations, and combines their errors.
 fn for_each<'a>(
     chats: &[LongChat],
     process: impl Fn(LongChat) -> BoxFuture<'a, Result<(), Refusal>> + Send + 'a,
 ) -> BoxFuture<'a, Result<(), Refusal>> {
     let runs = futures_util::stream::iter(chats.to_vec()).map(process);
     let results = runs.buffer_unordered(CONCURRENT_CHATS_MAX);
-    Box::pin(results.fold(Ok(()), |all: Result<(), Refusal>, one| ready(all.and(one))))
+    Box::pin(results.fold(Ok(()), |all: Result<(), Refusal>, one| {
+        ready(match (all, one) {
+            (Err(all), Err(one)) if all.message.len() < REPORTED_BYTES_MAX => {
+                Err(Refusal { message: format!("{}; {}", all.message, one.message), ..all })
+            }
+            (all, one) => all.and(one),
+        })
+    }))
 }
 
 fn failed(error: impl Display) -> Refusal {

@@ -13,7 +13,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conversation::projection::{ChangeContent, ScrubMarkRow, StampedRow, stamp_of_receipt};
+use conversation::projection::{
+    ChangeContent, ChangeEntry, ScrubMarkRow, StampedRow, stamp_of_receipt,
+};
 use conversation::scrub::{hides_nothing, superseded_after};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join;
@@ -119,6 +121,8 @@ async fn examine(store: &dyn Store, id: ConversationId) -> Result<Backlog, Store
             // A row is missing in this region, so the owner must examine everything.
             return Ok(Backlog { after_ver: Some(0), hides_data: true, ..backlog });
         }
+        let has_only_messages = entries.iter().all(|entry| sent_seq(entry).is_some());
+        let last_seq = entries.last().and_then(sent_seq).filter(|_| has_only_messages);
         for entry in entries {
             if let ChangeContent::Change(change) | ChangeContent::Revised(_, change) =
                 &entry.content
@@ -131,8 +135,36 @@ async fn examine(store: &dyn Store, id: ConversationId) -> Result<Backlog, Store
             backlog.changes += 1;
             backlog.mark = Some(ScrubMarkRow { conversation: id, ver, at: entry.at });
         }
+        if let (Some(seq), Some(mark)) = (last_seq, &mut backlog.mark) {
+            skip_messages(store, mark, seq, head_ver).await?;
+            ver = mark.ver;
+        }
     }
     Ok(backlog)
+}
+
+/// Advances a mark at the message `seq` over further messages, by exponential search. Where `seq`
+/// rises as much as `ver`, every change is a new message, which needs no scrub.
+async fn skip_messages(
+    store: &dyn Store,
+    mark: &mut ScrubMarkRow,
+    mut seq: u64,
+    head_ver: u64,
+) -> Result<(), StoreError> {
+    let mut step = CHANGES_PER_READ as u64;
+    while mark.ver < head_ver {
+        step = (2 * step).min(head_ver - mark.ver);
+        seq += step;
+        let found = store.change_entries(mark.conversation, mark.ver + step - 1, 1).await?.pop();
+        let Some(entry) = found.filter(|entry| sent_seq(entry) == Some(seq)) else { break };
+        mark.ver += step;
+        mark.at = entry.at;
+    }
+    Ok(())
+}
+
+fn sent_seq(entry: &ChangeEntry) -> Option<u64> {
+    entry.seq().filter(|_| matches!(entry.content, ChangeContent::Message(_)))
 }
 
 /// A join has a copy of the group's name, which is hidden once the group is renamed or erased.
@@ -193,7 +225,7 @@ fn waiting() -> Refusal {
 #[cfg(test)]
 mod tests {
     use conversation::log::LogFrame;
-    use conversation::projection::project;
+    use conversation::projection::{ChangeRow, Content, project};
     use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
     use wire::change::{Change, Closed, Created, Event, Expired, Joined, Scrubbed};
     use wire::{ConversationKind, Durability, Epoch, RegionId, Slot};
@@ -249,6 +281,27 @@ mod tests {
         assert!(!is_hidden("current").await && is_hidden("former").await);
         commit_event(&*store, 1, 2, Event::Closed(Closed { tenant })).await;
         assert!(is_hidden("current").await);
+    }
+
+    #[tokio::test]
+    async fn runs_of_messages_are_skipped_but_no_change_between_them() {
+        const HEAD_VER: u64 = 10_000;
+        for expiry_ver in [129, 384, 385, 5_000, HEAD_VER - 1] {
+            let simulated = one_region();
+            let store = simulated.store(SHARD.home);
+            let vers = (1..HEAD_VER).filter(|ver| *ver != expiry_ver);
+            let rows = vers.zip(1..).map(|(ver, seq)| {
+                let at = wire::Position { epoch: Epoch(1), slot: Slot(ver) };
+                let content = Content::Message(seq);
+                StampedRow::new(&ChangeRow { conversation: ID, ver, at, content }, at)
+            });
+            store.project(SHARD, rows.collect()).await.unwrap();
+            commit(&*store, 1, expiry_ver, Some(7)).await;
+            commit(&*store, 1, HEAD_VER, None).await;
+            let backlog = examine(&*store, ID).await.unwrap();
+            assert_eq!((backlog.after_ver, backlog.mark.unwrap().ver), (Some(7), HEAD_VER));
+            assert!(backlog.changes < 1_500, "{backlog:?}");
+        }
     }
 
     #[tokio::test]

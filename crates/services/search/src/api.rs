@@ -18,7 +18,6 @@ use crate::budget::Budgets;
 use crate::config::Config;
 use crate::document::{FileKind, tag};
 use crate::engine::{NUMBER_MAX, Order, Rank, Readable, Request};
-use crate::feed::REBUILD_TABLE;
 use crate::index::search_unavailable;
 use crate::page::{JoinedSeqs, Page};
 use crate::query::Query;
@@ -122,7 +121,8 @@ impl Api {
 
     async fn rebuild(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(Action::ManageSearch)?;
-        let (table, now_ms) = (self.context.table(&call.head.tenant, REBUILD_TABLE), unix_ms());
+        let (table, now_ms) =
+            (self.context.table(&call.head.tenant, service::SEARCH_REBUILD_TABLE), unix_ms());
         let request = |last_ms: Option<u64>| {
             // An identical timestamp is this same write, whose response was lost.
             let earlier_ms = last_ms.filter(|last_ms| *last_ms != now_ms);

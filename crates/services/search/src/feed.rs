@@ -20,9 +20,6 @@ use crate::config::Config;
 use crate::document::{Document, Floor};
 use tenants::Tenants;
 
-/// A write to this table requests a rebuild. The log delivers it to every node, including nodes
-/// that are currently down.
-pub(crate) const REBUILD_TABLE: &str = "search/rebuild";
 /// A write to this key of the zone's table makes all nodes replace the OpenSearch index whose
 /// generation is the value.
 pub(crate) const REPLACE_KEY: &str = "search/replace";
@@ -116,7 +113,8 @@ impl Feed {
                 replaces = stored.value.as_ref().and_then(|it| serde_json::from_slice(it).ok());
             }
             revises |= matches!(change.event, Event::Revised(_));
-            requests_rebuild |= change.event.stored().is_some_and(|it| it.table == REBUILD_TABLE);
+            requests_rebuild |=
+                change.event.stored().is_some_and(|it| it.table == service::SEARCH_REBUILD_TABLE);
             if conversation.kind.is_chat() && matches!(change.event, Event::Created(_)) {
                 // Cache the tenant, so that the first messages need not wait for the projection.
                 self.tenants.get(change, shard, cursor).await;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
-use conversation::projection::{ColdObjectRow, ColdState, Kind, Partition};
+use conversation::projection::{ColdObjectRow, ColdState, MessageRow, Partition};
 use store::{Store, StoreError};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
@@ -23,7 +23,7 @@ use wire::{ConversationId, Position, RegionId};
 use self::replicas::Replicas;
 use self::rewrite::Bucket;
 use crate::catalogue::{self, Revision};
-use crate::{KINDS, Target, copies, object};
+use crate::{Target, copies, object};
 
 /// The row of a retired object is kept this long, so that a stalled archiver cannot activate it.
 const RETIRED_KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
@@ -37,6 +37,8 @@ pub enum ArchiveError {
     Store(#[from] StoreError),
     #[error("cannot store {key} in region {}: {reason}", region.0)]
     Storage { key: String, region: RegionId, reason: String },
+    #[error("no copy of cold history is readable: {}", .0.join(", "))]
+    Unreadable(Vec<String>),
     #[error("an object of {0} does not decode to the rows that it was made of")]
     Encoding(ConversationId),
     #[error("another node is changing the objects of {0}")]
@@ -105,10 +107,8 @@ impl Archiver {
     /// Fails if such an object may still be active.
     pub async fn refresh(&self, chat: &Chat) -> Result<(), ArchiveError> {
         let objects = self.replicas.reconcile(chat.id, catalogue::all_keys()).await?;
-        for kind in KINDS {
-            for (first, objects) in by_bucket(&objects, kind) {
-                Bucket { archiver: self, chat, kind, first }.update(objects).await?;
-            }
+        for (first, objects) in by_bucket(&objects) {
+            Bucket { archiver: self, chat, first }.update(objects).await?;
         }
         let is_obsolete = |object: &&ColdObjectRow| match object.state {
             ColdState::Retired { since_ms } => unix_ms().saturating_sub(since_ms) > RETIRED_KEPT_MS,
@@ -118,32 +118,27 @@ impl Archiver {
         Ok(self.replicas.write(chat.id, removals).await?)
     }
 
-    /// Returns the first numbers of the full buckets that have no object and end before `before_ms`.
-    /// `head` is the last seq or `ver`. The newest page stays in the store, whatever its age.
+    /// Returns the first seqs of the full buckets that have no object and end before `before_ms`.
+    /// The newest page stays in the store, whatever its age.
     ///
     /// # Errors
     /// Fails if the store is unavailable.
     pub async fn due(
         &self,
         chat: &Chat,
-        kind: Kind,
-        head: u64,
+        head_seq: u64,
         before_ms: u64,
     ) -> Result<Vec<u64>, ArchiveError> {
-        let archived = by_bucket(&catalogue::active(&self.store, chat.id).await?, kind);
+        let archived = by_bucket(&catalogue::active(&self.store, chat.id).await?);
         let mut due = Vec::new();
-        for bucket in 0..head.saturating_sub(HISTORY_PAGE_MAX.into()) / SEQS_PER_BUCKET {
+        for bucket in 0..head_seq.saturating_sub(HISTORY_PAGE_MAX.into()) / SEQS_PER_BUCKET {
             let first = bucket * SEQS_PER_BUCKET + 1;
             let last = Partition::last_of_bucket(first);
-            if archived.contains_key(&first) || (kind == Kind::Message && last < chat.first_seq) {
+            if archived.contains_key(&first) || last < chat.first_seq {
                 continue;
             }
-            let newest = if kind == Kind::Message {
-                self.store.messages(chat.id, last, last).await?
-            } else {
-                self.store.changes(chat.id, last - 1, 1).await?
-            };
-            match newest.first() {
+            // The next message must be old too, so that no fork can make a cold one the last.
+            match self.store.messages(chat.id, last + 1, last + 1).await?.first() {
                 Some(change) if change.ts_ms < before_ms => due.push(first),
                 Some(_) => break,
                 None => {}
@@ -156,25 +151,26 @@ impl Archiver {
     ///
     /// # Errors
     /// Fails if a region's store or storage is unavailable.
-    pub async fn archive(&self, chat: &Chat, kind: Kind, first: u64) -> Result<(), ArchiveError> {
-        let bucket = Bucket { archiver: self, chat, kind, first };
+    pub async fn archive(&self, chat: &Chat, first: u64) -> Result<(), ArchiveError> {
+        let bucket = Bucket { archiver: self, chat, first };
         bucket.update(bucket.objects().await?).await
     }
 
     /// Replaces a region's missing and damaged copies of a conversation's objects.
     ///
     /// # Errors
-    /// Returns the first error after it has tried all objects.
+    /// Fails if the storage is unavailable, or with all objects that no region can supply.
     pub async fn repair(&self, id: ConversationId, region: RegionId) -> Result<(), ArchiveError> {
-        let mut outcome = Ok(());
+        let mut unreadable = Vec::new();
         for object in catalogue::active(&self.store, id).await? {
             match self.repair_copy(&object, region).await {
-                // The remaining objects would each wait for the same storage.
-                Err(error @ ArchiveError::Storage { .. }) => return Err(error),
-                result => outcome = outcome.and(result),
+                Err(ArchiveError::Store(StoreError::ColdUnavailable { detail })) => {
+                    unreadable.push(detail);
+                }
+                result => result?,
             }
         }
-        outcome
+        if unreadable.is_empty() { Ok(()) } else { Err(ArchiveError::Unreadable(unreadable)) }
     }
 
     async fn repair_copy(
@@ -232,23 +228,23 @@ impl Archiver {
         Ok(names)
     }
 
-    /// Returns whether the first row of an unlisted object should exist, but is nowhere else.
+    /// Returns whether the rows of an unlisted object should exist, but are nowhere else.
     #[boxed_async]
     async fn is_only_copy(&self, id: ConversationId, name: &str) -> Result<bool, StoreError> {
-        let Some((code, first)) = object::start_of(name) else { return Ok(false) };
-        let Some(kind) = KINDS.into_iter().find(|it| it.code() == code) else { return Ok(false) };
+        let Some(first) = object::start_of(name) else { return Ok(false) };
         let rows = self.store.conversation(id).await?.unwrap_or_default();
-        if rows.closed.is_some()
-            || (kind == Kind::Message && first < rows.first_seq())
-            || self
-                .replicas
-                .live_rows(id, kind, Partition::first_of_bucket(first))
-                .await?
-                .contains_key(&first)
-        {
+        if rows.closed.is_some() || first < rows.first_seq() {
             return Ok(false);
         }
-        let others = self.replicas.reconcile(id, catalogue::keys_of_bucket(kind, first)).await?;
+        let live = self.replicas.live_rows(id, Partition::first_of_bucket(first)).await?;
+        // A rewritten row stays when the others move.
+        let is_rewritten =
+            |seq: &u64| live.get(seq).is_some_and(|it| MessageRow::is_rewritten(&it.1));
+        let moved = (first..=Partition::last_of_bucket(first)).find(|seq| !is_rewritten(seq));
+        if moved.is_none_or(|seq| live.contains_key(&seq)) {
+            return Ok(false);
+        }
+        let others = self.replicas.reconcile(id, catalogue::keys_of_bucket(first)).await?;
         Ok(!others
             .iter()
             .any(|it| catalogue::is_active(it) && (it.first..=it.last).contains(&first)))
@@ -279,10 +275,10 @@ fn failed(object: &ColdObjectRow, region: RegionId) -> impl FnOnce(Refusal) -> A
     }
 }
 
-/// Groups the pending and active objects of a kind by the first number of their bucket.
-fn by_bucket(objects: &[ColdObjectRow], kind: Kind) -> BTreeMap<u64, Vec<ColdObjectRow>> {
+/// Groups the pending and active objects by the first seq of their bucket.
+fn by_bucket(objects: &[ColdObjectRow]) -> BTreeMap<u64, Vec<ColdObjectRow>> {
     let mut buckets = BTreeMap::<u64, Vec<_>>::new();
-    for object in objects.iter().filter(|it| it.kind == kind.code() && !catalogue::is_retired(it)) {
+    for object in objects.iter().filter(|it| !catalogue::is_retired(it)) {
         buckets.entry(Partition::first_of_bucket(object.first)).or_default().push(*object);
     }
     buckets

@@ -1,6 +1,7 @@
 //! The [rows](ColdObjectRow) that list a conversation's objects, and the revision of a zone.
 
 use std::convert::Infallible;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,13 +23,13 @@ pub(crate) fn all_keys() -> Keys {
     [vec![0], vec![u8::MAX]]
 }
 
-/// Selects the objects of the bucket that contains a number.
-pub(crate) fn keys_of_bucket(kind: Kind, number: u64) -> Keys {
-    let end = Partition::last_of_bucket(number).saturating_add(1);
-    [Partition::first_of_bucket(number), end].map(|it| ColdObjectRow::key_prefix(kind.code(), it))
+/// Selects the objects of the bucket that contains a seq.
+pub(crate) fn keys_of_bucket(seq: u64) -> Keys {
+    let end = Partition::last_of_bucket(seq).saturating_add(1);
+    [Partition::first_of_bucket(seq), end].map(ColdObjectRow::key_prefix)
 }
 
-/// Returns objects in any state, ordered by kind and first number.
+/// Returns objects in any state, ordered by their first seq.
 pub(crate) async fn read(
     rows: &dyn Rows,
     id: ConversationId,
@@ -51,6 +52,17 @@ pub(crate) async fn read(
     }
 }
 
+/// Returns the active objects that may have rows in a range of one bucket.
+pub(crate) async fn overlapping(
+    rows: &dyn Rows,
+    id: ConversationId,
+    seqs: &RangeInclusive<u64>,
+) -> Result<Vec<ColdObjectRow>, StoreError> {
+    let mut objects = read(rows, id, keys_of_bucket(*seqs.start())).await?;
+    objects.retain(|it| is_active(it) && it.first <= *seqs.end() && *seqs.start() <= it.last);
+    Ok(objects)
+}
+
 /// Returns the objects that readers of a conversation need.
 ///
 /// # Errors
@@ -64,7 +76,7 @@ pub async fn active(
     Ok(objects)
 }
 
-/// Returns whether an object has been retired since the caller read its row.
+/// Returns whether an object has been retired or abandoned since the caller read its row.
 ///
 /// # Errors
 /// Fails if the store is unavailable.
@@ -75,7 +87,7 @@ pub async fn was_retired(
     let key = object.key().to_bytes();
     let keys = [key.clone(), [key, vec![0]].concat()];
     let found = read(&*store.clone().stored_rows().0, object.conversation, keys).await?;
-    Ok(found.iter().any(is_retired))
+    Ok(found.iter().all(is_retired))
 }
 
 pub(crate) fn is_active(object: &ColdObjectRow) -> bool {

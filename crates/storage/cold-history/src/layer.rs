@@ -1,7 +1,8 @@
 //! Completes reads of the store with the rows that have moved to objects.
 //!
 //! The live rows are read before the catalogue. The archiver writes in the opposite order, so a row
-//! that is missing because it has moved is always in a listed object.
+//! that is missing because it has moved is always in a listed object. A live row wins without a
+//! comparison of stamps, because the archiver never deletes the row of a rewritten message.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -17,7 +18,7 @@ use wire::{ConversationId, Position, RegionId, ShardId};
 
 use crate::cache::Cache;
 use crate::object::{Content, merge};
-use crate::{KINDS, Source, catalogue};
+use crate::{Source, catalogue};
 
 /// Returns a store that also reads cold history. It must be directly above the encryption layer.
 /// A read fails with [`StoreError::ColdUnavailable`] if an object takes longer than `patience`.
@@ -68,30 +69,15 @@ pub(crate) struct MergedRows {
 }
 
 impl MergedRows {
-    /// Returns the active objects that may have rows in a range of one bucket.
-    async fn objects(
-        &self,
-        id: ConversationId,
-        kind: Kind,
-        numbers: &RangeInclusive<u64>,
-    ) -> Result<Vec<ColdObjectRow>, StoreError> {
-        let keys = catalogue::keys_of_bucket(kind, *numbers.start());
-        let mut objects = catalogue::read(&*self.live, id, keys).await?;
-        objects.retain(catalogue::is_active);
-        objects.retain(|it| it.first <= *numbers.end() && *numbers.start() <= it.last);
-        Ok(objects)
-    }
-
     /// Returns at least the first `limit` cold rows in a range of one bucket.
     #[boxed_async]
     async fn cold(
         &self,
         id: ConversationId,
-        kind: Kind,
         numbers: RangeInclusive<u64>,
         limit: usize,
     ) -> Result<BTreeMap<u64, Bytes>, StoreError> {
-        let mut objects = self.objects(id, kind, &numbers).await?;
+        let mut objects = catalogue::overlapping(&*self.live, id, &numbers).await?;
         loop {
             let error = match self.read_objects(&objects, &numbers, limit).await {
                 Ok(rows) => {
@@ -100,7 +86,7 @@ impl MergedRows {
                 Err(error) => error,
             };
             // An object may have been replaced and deleted since it was listed.
-            let current = self.objects(id, kind, &numbers).await?;
+            let current = catalogue::overlapping(&*self.live, id, &numbers).await?;
             if current == objects {
                 return Err(error);
             }
@@ -128,7 +114,7 @@ impl MergedRows {
 }
 
 fn may_be_cold(kind: Kind, partition: &Partition) -> bool {
-    KINDS.contains(&kind) && partition.conversation().kind.is_chat()
+    kind == Kind::Message && partition.conversation().kind.is_chat()
 }
 
 fn number_of(key: &ClusteringKey) -> Option<u64> {
@@ -155,7 +141,7 @@ impl Rows for MergedRows {
             return Ok(live);
         }
         let Some(number) = number_of(&id.key) else { return Ok(None) };
-        let mut cold = self.cold(id.partition.conversation(), id.kind, number..=number, 1).await?;
+        let mut cold = self.cold(id.partition.conversation(), number..=number, 1).await?;
         Ok(cold.remove(&number))
     }
 
@@ -165,15 +151,13 @@ impl Rows for MergedRows {
         keys: &[(Kind, ClusteringKey)],
     ) -> Result<Vec<(Kind, Bytes)>, StoreError> {
         let mut found = self.live.rows_at(partition, keys).await?;
-        for kind in KINDS.into_iter().filter(|kind| may_be_cold(*kind, partition)) {
-            let wanted: Vec<u64> =
-                keys.iter().filter(|it| it.0 == kind).filter_map(|it| number_of(&it.1)).collect();
-            let Some((&from, &to)) = wanted.iter().min().zip(wanted.iter().max()) else { continue };
-            if found.iter().filter(|it| it.0 == kind).count() == wanted.len()
-                || self.objects(partition.conversation(), kind, &(from..=to)).await?.is_empty()
-            {
-                continue;
-            }
+        let (id, kind) = (partition.conversation(), Kind::Message);
+        let wanted = keys.iter().filter(|it| may_be_cold(it.0, partition));
+        let wanted: Vec<u64> = wanted.filter_map(|it| number_of(&it.1)).collect();
+        if let Some((&from, &to)) = wanted.iter().min().zip(wanted.iter().max())
+            && found.iter().filter(|it| it.0 == kind).count() < wanted.len()
+            && !catalogue::overlapping(&*self.live, id, &(from..=to)).await?.is_empty()
+        {
             // The values do not show which rows are missing, so they are read again with numbers.
             let mut rows = self.range_by_number(kind, partition, from..=to, ROWS_MAX).await?;
             rows.retain(|(number, _)| wanted.contains(number));
@@ -203,7 +187,7 @@ impl Rows for MergedRows {
         {
             return Ok(live);
         }
-        let mut rows = self.cold(bucket.conversation(), kind, numbers, limit).await?;
+        let mut rows = self.cold(bucket.conversation(), numbers, limit).await?;
         rows.extend(live);
         Ok(rows.into_iter().take(limit).collect())
     }

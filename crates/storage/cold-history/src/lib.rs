@@ -1,8 +1,8 @@
-//! Cold history: the message and change rows of old buckets, in immutable objects.
+//! Cold history: the message rows of old buckets, in immutable objects.
 //!
 //! The [`Archiver`] moves rows from the store into objects, and a [`layer()`] over the store returns
 //! them as if they had not moved. Later edits, deletions and scrubs are ordinary rows, which hide
-//! the cold ones until the archiver merges them into a new object. See decision 0052.
+//! the cold ones. They stay in the store, as do all changes. See decision 0052.
 //!
 //! | module | contents |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | `copies` | access to the copies of an object, which the caller implements |
 //! | `cache` | the decoded objects of a node, and the bounds on loading them |
 //! | `layer` | merges live and cold rows |
+//! | `outline` | reads changes without any object, for owners after a failover |
 //! | `archiver` | writes, replaces and repairs objects, and deletes the rows that they contain |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -21,15 +22,12 @@ pub mod catalogue;
 mod copies;
 mod layer;
 pub mod object;
+mod outline;
 
 pub use archiver::{ArchiveError, Archiver, Chat};
 pub use copies::{Source, Target};
 pub use layer::layer;
-
-use conversation::projection::Kind;
-
-/// The kinds of rows that move. Both are numbered without gaps.
-const KINDS: [Kind; 2] = [Kind::Message, Kind::Change];
+pub use outline::outline;
 
 #[cfg(test)]
 mod tests;

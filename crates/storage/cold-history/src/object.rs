@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
 
 use bytes::Bytes;
-use conversation::projection::ColdObjectRow;
+use conversation::projection::{ColdObjectRow, MessageRow, Projection as _};
 use flate2::Compression;
 use flate2::bufread::DeflateDecoder;
 use flate2::write::DeflateEncoder;
@@ -21,7 +21,7 @@ pub const BYTES_MAX: usize = 4 * VALUE_BYTES;
 /// The start of a value holds ids, numbers and times, which differ little from the previous row's.
 const HEAD_BYTES: usize = 36;
 
-/// The stamp and value of each row, by its seq or `ver`.
+/// The stamp and value of each row, by its seq.
 pub type Content = BTreeMap<u64, (Position, Bytes)>;
 
 /// Returns the directory of a zone's objects.
@@ -40,8 +40,8 @@ pub fn directory(id: ConversationId) -> String {
 /// earlier versions.
 #[must_use]
 pub fn name(object: &ColdObjectRow) -> String {
-    let ColdObjectRow { kind, first, nonce, revision, .. } = object;
-    format!("{kind}-{first}-{nonce:016x}-r{revision}")
+    let ColdObjectRow { first, nonce, revision, .. } = object;
+    format!("{first}-{nonce:016x}-r{revision}")
 }
 
 /// Returns the revision in a [`name`].
@@ -49,10 +49,9 @@ pub(crate) fn revision_of(name: &str) -> Option<u64> {
     name.rsplit_once("-r")?.1.parse().ok()
 }
 
-/// Returns the kind's code and the first number in a [`name`].
-pub(crate) fn start_of(name: &str) -> Option<(u8, u64)> {
-    let mut parts = name.split('-');
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
+/// Returns the first seq in a [`name`].
+pub(crate) fn start_of(name: &str) -> Option<u64> {
+    name.split_once('-')?.0.parse().ok()
 }
 
 /// Returns the key of an object in a bucket or folder.
@@ -97,7 +96,8 @@ struct Columns {
     numbers: Deltas,
     epochs: Deltas,
     slots: Deltas,
-    lengths: Vec<usize>,
+    /// The lengths of each of the three [`parts`].
+    lengths: [Vec<usize>; 3],
 }
 
 #[derive(Serialize, Deserialize)]
@@ -118,30 +118,48 @@ impl Deltas {
     }
 }
 
+/// Splits a value before and after its `client_msg_id`. Random ids and text compress better apart.
+fn parts(value: &[u8]) -> [&[u8]; 3] {
+    let split = || {
+        let sent = MessageRow::read(value)?;
+        let id = sent.event.message()?.draft.client_msg_id.as_str().as_bytes();
+        let start = (0..value.len()).find(|start| value[*start..].starts_with(id))?;
+        let end = start + id.len();
+        Some([&value[..start], &value[start..end], &value[end..]])
+    };
+    split().unwrap_or([value, &[], &[]])
+}
+
 /// Writes the [`Columns`], then each byte of the heads as the differences between consecutive rows,
-/// and then the rest of each value.
+/// and then the rest of the first [`parts`], the second ones and the third ones.
 pub(crate) fn encode(content: &Content) -> Bytes {
-    let values: Vec<&Bytes> = content.values().map(|(_, value)| value).collect();
+    let rows: Vec<_> = content.values().map(|(_, value)| parts(value)).collect();
     let columns = Columns {
         numbers: Deltas::new(content.keys().copied()),
         epochs: Deltas::new(content.values().map(|(stamp, _)| stamp.epoch.0)),
         slots: Deltas::new(content.values().map(|(stamp, _)| stamp.slot.0)),
-        lengths: values.iter().map(|value| value.len()).collect(),
+        lengths: [0, 1, 2].map(|part| rows.iter().map(|row| row[part].len()).collect()),
     };
     let mut plain =
         postcard::to_extend(&columns, Vec::new()).expect("plain data in memory always serializes");
     for index in 0..HEAD_BYTES {
         let mut last = 0;
-        for &byte in values.iter().filter_map(|value| value.get(index)) {
+        for &byte in rows.iter().filter_map(|row| row[0].get(index)) {
             plain.push(byte.wrapping_sub(last));
             last = byte;
         }
     }
-    for value in values {
-        plain.extend_from_slice(value.get(HEAD_BYTES..).unwrap_or_default());
+    let mut sections = vec![plain];
+    for (part, start) in [HEAD_BYTES, 0, 0].into_iter().enumerate() {
+        sections.push(
+            rows.iter().filter_map(|row| row[part].get(start..)).flatten().copied().collect(),
+        );
     }
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
-    let compressed = encoder.write_all(&plain).and_then(|()| encoder.finish());
+    // A flush ends the block, so each section gets its own Huffman codes.
+    let written =
+        sections.iter().try_for_each(|it| encoder.write_all(it).and_then(|()| encoder.flush()));
+    let compressed = written.and_then(|()| encoder.finish());
     compressed.expect("writing to memory cannot fail").into()
 }
 
@@ -150,7 +168,7 @@ pub(crate) fn encode(content: &Content) -> Bytes {
 pub fn decode(object: &[u8]) -> Option<Content> {
     let mut plain = Vec::new();
     DeflateDecoder::new(object).take(BYTES_MAX as u64).read_to_end(&mut plain).ok()?;
-    let (Columns { numbers, epochs, slots, lengths }, mut rest) =
+    let (Columns { numbers, epochs, slots, lengths: [lengths, later @ ..] }, mut rest) =
         postcard::take_from_bytes(&plain).ok()?;
     let mut values: Vec<Vec<u8>> = lengths.into_iter().map(|length| vec![0; length]).collect();
     for index in 0..HEAD_BYTES {
@@ -162,6 +180,12 @@ pub fn decode(object: &[u8]) -> Option<Content> {
     }
     for tail in values.iter_mut().filter_map(|value| value.get_mut(HEAD_BYTES..)) {
         tail.copy_from_slice(rest.split_off(..tail.len())?);
+    }
+    for lengths in later {
+        for (value, length) in values.iter_mut().zip(lengths) {
+            value.reserve_exact(length);
+            value.extend_from_slice(rest.split_off(..length)?);
+        }
     }
     let stamps = std::iter::zip(epochs.values().map(Epoch), slots.values().map(Slot));
     let stamps = stamps.map(|(epoch, slot)| Position { epoch, slot });

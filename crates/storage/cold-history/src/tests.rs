@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conversation::projection::{
-    ChangeRow, ClusteringKey, ColdObjectRow, Content, MessageRow, Partition, RequiredMessage,
+    ChangeRow, ClusteringKey, ColdObjectRow, Content, Kind, MessageRow, Partition, RequiredMessage,
     StampedRow,
 };
 use futures_util::future::join_all;
@@ -38,14 +38,12 @@ fn moments() -> impl Iterator<Item = Duration> {
 async fn old_full_buckets_move_and_a_page_costs_at_most_two_reads() {
     let zone = Zone::with_messages(4_300).await;
     let archiver = zone.archiver();
-    for kind in KINDS {
-        assert_eq!(archiver.due(&CHAT, kind, 4_300, 4_096).await.unwrap(), [1], "too young");
-        assert_eq!(archiver.due(&CHAT, kind, 4_295, 9_999).await.unwrap(), [1], "the newest page");
-        for first in archiver.due(&CHAT, kind, 4_300, 9_999).await.unwrap() {
-            archiver.archive(&CHAT, kind, first).await.unwrap();
-        }
-        assert!(archiver.due(&CHAT, kind, 4_300, 9_999).await.unwrap().is_empty());
+    assert_eq!(archiver.due(&CHAT, 4_300, 4_096).await.unwrap(), [1], "too young");
+    assert_eq!(archiver.due(&CHAT, 4_295, 9_999).await.unwrap(), [1], "the newest page");
+    for first in archiver.due(&CHAT, 4_300, 9_999).await.unwrap() {
+        archiver.archive(&CHAT, first).await.unwrap();
     }
+    assert!(archiver.due(&CHAT, 4_300, 9_999).await.unwrap().is_empty());
     assert_eq!(zone.live_messages().await, 0);
     zone.edit(2_000, "edited").await;
     let expected = zone.expected.lock().clone();
@@ -57,8 +55,8 @@ async fn old_full_buckets_move_and_a_page_costs_at_most_two_reads() {
         }
         let one = store.message(ID, &RequiredMessage { seq: from, user: None }).await.unwrap();
         assert_eq!(one.change.as_ref(), page.first());
-        assert_eq!(zone.storage.take_gets(), reads);
         assert!(store.changes(ID, from - 1, 200).await.unwrap() == page);
+        assert_eq!(zone.storage.take_gets(), reads);
     }
 }
 
@@ -151,7 +149,7 @@ async fn no_row_is_deleted_without_a_verified_copy_in_every_region() {
 #[tokio::test(start_paused = true)]
 async fn an_edit_that_only_one_region_has_is_not_lost() {
     let zone = Zone::with_messages(4).await;
-    let edited = fixture::message(2, "edited");
+    let edited = fixture::revised(2, "edited");
     let row = MessageRow { conversation: ID, seq: 2, change: edited.bytes().clone() };
     zone.expected.lock()[1] = edited;
     zone.stores.cut(RegionId(1), RegionId(3));
@@ -167,10 +165,13 @@ async fn an_edit_that_only_one_region_has_is_not_lost() {
 
 #[tokio::test(start_paused = true)]
 async fn the_row_of_an_unsettled_frame_stays_but_replaces_the_cold_text() {
-    let zone = edited(true).await;
-    zone.purge(&Chat { settled_before: at(1), ..CHAT }).await.unwrap();
-    assert_eq!(zone.live_messages().await, 1);
-    assert!(!zone.storage.contains("<2>"));
+    let zone = edited(false).await;
+    let unsettled = Chat { settled_before: at(0), ..CHAT };
+    zone.purge(&unsettled).await.unwrap();
+    zone.edit(2, "again").await;
+    zone.purge(&unsettled).await.unwrap();
+    assert_eq!(zone.live_messages().await, 4);
+    assert!(!zone.storage.contains("edited"));
     zone.assert_converges("<2>").await;
 }
 
@@ -260,7 +261,7 @@ async fn a_purge_waits_for_a_backup_but_not_forever() {
     tokio::select! {
         biased;
         never = revision.hold() => match never {},
-        () = purging => assert_eq!(zone.live_messages().await, 0),
+        () = purging => assert_eq!(zone.live_messages().await, 1),
     }
 }
 
@@ -271,7 +272,7 @@ async fn a_stalled_archiver_offers_purged_text_only_in_objects_that_are_already_
         for moment in moments() {
             let zone = edited(is_cold).await;
             let (archiver, store) = (zone.archiver(), zone.reader(SHARD.home));
-            let mut stalled = Box::pin(archiver.archive(&CHAT, Kind::Message, 1));
+            let mut stalled = Box::pin(archiver.archive(&CHAT, 1));
             if timeout(moment, &mut stalled).await.is_ok() {
                 break;
             }
@@ -288,5 +289,19 @@ async fn a_stalled_archiver_offers_purged_text_only_in_objects_that_are_already_
             zone.storage.objects.lock().retain(|(_, name), _| !retired.contains(name));
             assert!(!zone.storage.contains("edited"), "{moment:?}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_objects_an_outline_equals_the_changes_and_ends_at_a_missing_message() {
+    let zone = Zone::with_messages(2_060).await;
+    zone.edit(2_045, "edited").await;
+    let row = MessageRow { conversation: ID, seq: 2_055, change: Bytes::new() };
+    zone.write(vec![StampedRow::removal(StampedRow::new(&row, at(9)).id, at(9))]).await;
+    let (layered, plain) = (zone.reader(SHARD.home), zone.stores.store(SHARD.home));
+    for (after, count) in [(0, 20), (2_040, 14), (2_055, 5), (2_060, 0)] {
+        let found = outline(&layered, ID, after, 20).await.unwrap();
+        assert_eq!(found.len(), count);
+        assert_eq!(found, plain.placed_changes(ID, after, 20).await.unwrap());
     }
 }

@@ -88,7 +88,7 @@ impl Purges {
             logs: request.logs.iter().map(|log| (shard_key(log.shard), log.clone())).collect(),
             drops_removals: request.has_all_logs,
             has_seen_removal: false,
-            kept: Kept::default(),
+            has_remains: false,
             unsettled: HashMap::new(),
             request: request.clone(),
             purges: Arc::clone(self),
@@ -96,21 +96,13 @@ impl Purges {
     }
 }
 
-/// The cells that a purge has kept, but a later one may drop.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Kept {
-    /// Whether there is a removal, an unreadable row, or a frame that may hold hidden data.
-    pub(crate) has_remains: bool,
-    /// The time of the oldest dedupe row.
-    pub(crate) oldest_dedupe_ms: Option<u64>,
-}
-
 /// Selects the cells that survive one purge.
 pub(crate) struct Filter {
     pub(crate) request: Purge,
     /// A store must clear this unless every replica has all removals on disk.
     pub(crate) drops_removals: bool,
-    pub(crate) kept: Kept,
+    /// Whether it has kept a removal, an unreadable row, or a frame that may hold hidden data.
+    pub(crate) has_remains: bool,
     has_seen_removal: bool,
     logs: HashMap<Vec<u8>, SettledLog>,
     /// The part of each log that was written after it had settled, in the replicas seen so far.
@@ -134,13 +126,13 @@ impl Filter {
                     // Checked second, because the key may be evicted in between.
                     self.drops_removals = self.drops_removals && !self.has_evicted_unsettled();
                     let is_kept = !self.drops_removals || is_unsettled;
-                    self.kept.has_remains |= is_kept;
+                    self.has_remains |= is_kept;
                     is_kept
                 }
                 Ok((_, bytes)) => self.keeps_row(key, bytes),
                 // Dropping a corrupt row would hide the damage from readers.
                 Err(_) => {
-                    self.kept.has_remains = true;
+                    self.has_remains = true;
                     true
                 }
             },
@@ -193,7 +185,7 @@ impl Filter {
                 let range = self.unsettled.entry(shard).or_insert(end..=at);
                 *range = end..=at.max(*range.end());
             }
-            Some(_) | None => self.kept.has_remains = true,
+            Some(_) | None => self.has_remains = true,
         }
         true
     }
@@ -210,20 +202,14 @@ impl Filter {
     fn keeps_row(&mut self, key: &[u8], bytes: &[u8]) -> bool {
         let kind = row_keys::parse(key).map(|(_, kind, _)| kind);
         if kind == Some(Kind::Change) && !self.unsettled.is_empty() {
-            self.kept.has_remains |= self.may_hide_frames(key, bytes);
+            self.has_remains |= self.may_hide_frames(key, bytes);
         }
         if kind != Some(Kind::Dedupe) {
             return true;
         }
-        match self.decode::<DedupeRow>(key, bytes) {
-            Some(entry) if !entry.is_live(self.request.now_ms) => return false,
-            Some(entry) => {
-                let oldest_ms = self.kept.oldest_dedupe_ms.get_or_insert(entry.ts_ms);
-                *oldest_ms = entry.ts_ms.min(*oldest_ms);
-            }
-            None => self.kept.has_remains = true,
-        }
-        true
+        let entry = self.decode::<DedupeRow>(key, bytes);
+        self.has_remains |= entry.is_none();
+        entry.is_none_or(|entry| entry.is_live(self.request.now_ms))
     }
 
     /// Decrypts and decodes a row.

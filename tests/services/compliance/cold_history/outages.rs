@@ -7,8 +7,12 @@ use super::*;
 async fn replies_recent_changes_and_the_inbox_need_no_object() {
     let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
     let chat = Chat::in_mesh(&mesh, "region").await;
-    assert_eq!(mesh.purge("eu")["archived_rows"], 2 * 2_048);
+    assert_eq!(mesh.purge("eu")["archived_rows"], 2_048);
     chat.react(&officer(&mesh)).await;
+    for seq in [20, 30] {
+        officer(&mesh).edit(&chat.id, seq, "edited").await;
+    }
+    assert_eq!(mesh.purge("eu")["archived_rows"], 0);
     mesh.stop();
     let repair = obstruct(&folder(&mesh, EU));
     mesh.start();
@@ -39,13 +43,17 @@ async fn replies_recent_changes_and_the_inbox_need_no_object() {
 async fn accepting_the_loss_of_objects_unblocks_pages_erasures_and_purges() {
     let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
     let chat = Chat::in_mesh(&mesh, "region").await;
+    officer(&mesh).expect_hits(KEPT, &[KEPT]).await;
     mesh.purge("eu");
     mesh.stop();
     fs::remove_dir_all(folder(&mesh, EU)).unwrap();
     mesh.start();
     let olga = officer(&mesh);
+    let generation = async || olga.get("/v1/search/status").await["generation"].clone();
+    let with_lost_text = generation().await;
 
     mesh.run_ok(&["admin", "purge", "--zone", "eu", "--accept-loss", &chat.id]);
+    assert_ne!(generation().await, with_lost_text);
     assert_eq!(olga.message(&chat.id, 2_048).await["deleted"], true);
     assert_eq!(olga.message(&chat.id, 2_049).await["body"], "filler");
     let page = olga.get(&chat.path("changes?after_ver=2030&limit=50")).await;

@@ -129,16 +129,7 @@ impl LocalWorld {
                 return self.on_core(is_in_zone, execute).await;
             }
             AdminCommand::AccountCode { tenant, username } => {
-                let zone = self.resources.world.zone_of(tenant);
-                let is_in_zone =
-                    |it: &Region| zone.is_some_and(|zone| zone.regions.contains(&it.id));
-                let issue = |core: Node| {
-                    let region = self.regions.iter().find(|region| region.id == core.id.region);
-                    let url = region.map(|region| region.info.edge.clone()).unwrap_or_default();
-                    let (tenant, username) = (tenant.clone(), username.clone());
-                    async move { core.account_code(&tenant, username.as_deref(), &url).await }
-                };
-                return self.on_core(is_in_zone, issue).await;
+                return Box::pin(self.account_code(tenant, username.as_deref())).await;
             }
             AdminCommand::Rollout | AdminCommand::CopyFiles(_) => {
                 anyhow::bail!("only a deployment can add or remove a region while it runs")

@@ -172,12 +172,13 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
     mesh.timings.origin = Some(resources.timer_origin);
     let others = resources.world.nodes().into_iter().filter(|other| other != id);
     mesh.peers = others.map(|other| (other.clone(), resources.ports.mesh(&other))).collect();
+    let limits = resources.limits.core.clone();
     let component = match id.role {
         NodeRole::Core => ComponentPlan::Core(CorePlan {
             mesh_id: resources.founding.mesh_id,
             founding: Arc::new(resources.record.clone()),
             store: resources.region_store(id.region),
-            limits: resources.limits.core.clone(),
+            limits: if resources.wan { limits } else { limits.without_distance() },
             services: resources.services(id),
         }),
         NodeRole::Worker => {

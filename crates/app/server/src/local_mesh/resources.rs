@@ -64,7 +64,7 @@ pub(super) struct Resources {
     regional: BTreeMap<RegionId, RegionCache>,
     /// The Redis servers that hold this state instead, by zone.
     redis: BTreeMap<ZoneId, RedisOptions>,
-    wan: bool,
+    pub(super) wan: bool,
     pub(super) limits: UpLimits,
     pub(super) services: Services,
     /// Absolute path of the data directory.

@@ -42,6 +42,15 @@ impl Update<'_> {
         self.rumor.id() == self.me && self.rumor.state() == State::Down
     }
 
+    /// Returns whether the update only confirms that a linked peer is alive, as every membership
+    /// exchange does. Ignoring it is not a sign of false gossip.
+    pub(super) fn is_redundant(&self, local_view: &impl LocalView) -> bool {
+        let subject = self.rumor.id();
+        self.rumor.state() == State::Alive
+            && self.known.is_none_or(|known| known.id() == subject)
+            && local_view.has_healthy_link(&subject.node)
+    }
+
     /// Returns whether to accept the update. The fail point lets a simulator mutant accept
     /// everything; it has no effect elsewhere.
     pub(super) fn is_accepted(&self, local_view: &impl LocalView) -> bool {
@@ -118,6 +127,20 @@ mod tests {
         }
         assert!(accepted(victim(), State::Suspect, true), "the suspect can refute it");
         assert!(!accepted(member("r2/core/1", 6), State::Suspect, true));
+    }
+
+    #[test]
+    fn only_a_confirmation_of_a_linked_peer_is_redundant() {
+        let (sender, me) = (member("r1/edge/1", 5), member("r1/core/1", 5));
+        let known = foca::Member::alive(member("r2/core/1", 5));
+        let is_redundant = |incarnation, state, known| {
+            let rumor = foca::Member::new(member("r2/core/1", incarnation), 0, state);
+            Update { sender: &sender, me: &me, rumor: &rumor, known }.is_redundant(&StubView(true))
+        };
+        assert!(is_redundant(5, State::Alive, Some(&known)));
+        assert!(is_redundant(5, State::Alive, None), "the peer is about to announce itself");
+        assert!(!is_redundant(5, State::Down, Some(&known)));
+        assert!(!is_redundant(6, State::Alive, Some(&known)));
     }
 
     #[test]

@@ -36,6 +36,13 @@ impl Member {
         Self { node, addr, incarnation: 0, change: 0, draining: false }
     }
 
+    /// Returns whether this can be the process whose links have `incarnation`. It may have raised
+    /// its incarnation in the pool since it started.
+    pub(crate) fn started_as(&self, incarnation: u64) -> bool {
+        self.incarnation == incarnation
+            || (self.change >= REJOINS_MAX && self.incarnation > incarnation)
+    }
+
     pub(crate) fn changed(&self) -> Self {
         Self { change: self.change.wrapping_add(1), ..self.clone() }
     }

@@ -25,8 +25,9 @@ use crate::transport::DATAGRAM_BYTES;
 const FANOUT: usize = 3;
 /// Number of times that each node retransmits an update. Enough for hundreds of nodes.
 const TRANSMISSIONS: u8 = 12;
-/// Interval between membership exchanges, which repair updates that gossip has missed.
-const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between membership exchanges, which repair updates that gossip has missed. A multiple
+/// of the interval of link reports, so that they share wake-ups.
+const EXCHANGE_INTERVAL: Duration = Duration::from_millis(4_800);
 /// Interval between announcements to members that are down, which lets a partitioned mesh rejoin.
 const ANNOUNCE_TO_DOWN_INTERVAL: Duration = Duration::from_secs(2);
 /// Retention time of a dead member's record.
@@ -71,6 +72,8 @@ pub(super) struct Pool {
     suspected: Vec<Suspicion>,
     /// The time at which this node last refuted its death.
     renewed_at: Option<Instant>,
+    /// Number of probes since the last update or link problem.
+    quiet_probes: usize,
 }
 
 /// The reason a datagram was dropped.
@@ -99,7 +102,7 @@ impl Pool {
     pub(super) fn new(scope: Scope, me: Member, timings: &PoolTimings, seed: u64) -> Self {
         let foca = Foca::new(me, config(timings), Pcg64Mcg::seed_from_u64(seed), PostcardCodec);
         let effects = Effects { tag: scope.tag(), changed: true, ..Effects::default() };
-        Self { scope, foca, effects, suspected: Vec::new(), renewed_at: None }
+        Self { scope, foca, effects, suspected: Vec::new(), renewed_at: None, quiet_probes: 0 }
     }
 
     /// See [`crate::Timings::origin`].
@@ -189,13 +192,11 @@ impl Pool {
                 declares_me_dead |= update.declares_me_dead();
                 out.extend_from_slice(bytes);
                 accepted += 1;
+            } else if !update.is_redundant(local_view) {
+                metrics::counter!("hearth_gossip_rejected_total").increment(1);
             }
         }
         out[head.len()..head.len() + 2].copy_from_slice(&accepted.to_be_bytes());
-        if accepted < count {
-            metrics::counter!("hearth_gossip_rejected_total")
-                .increment(u64::from(count - accepted));
-        }
         Ok((out, declares_me_dead))
     }
 
@@ -215,20 +216,22 @@ impl Pool {
         &mut self,
         silent: &[(NodeId, u64)],
         now: Instant,
-        grace: Duration,
+        grace: impl Fn(&NodeId) -> Duration,
     ) {
         let is_silent = |member: &Member| {
-            silent.iter().any(|(node, of)| member.node == *node && member.incarnation == *of)
+            silent.iter().any(|(node, of)| member.node == *node && member.started_as(*of))
         };
         self.suspected.retain(|suspicion| is_silent(&suspicion.member));
-        silent.iter().for_each(|(node, incarnation)| self.suspect(node, *incarnation, now + grace));
+        for (node, incarnation) in silent {
+            self.suspect(node, *incarnation, now + grace(node));
+        }
         self.expire_suspicions(now);
     }
 
     /// Marks a member as suspect, as a failed probe would.
     fn suspect(&mut self, node: &NodeId, incarnation: u64, until: Instant) {
         let is_target = |member: &&foca::Member<Member>| {
-            member.id().node == *node && member.id().incarnation == incarnation
+            member.id().node == *node && member.id().started_as(incarnation)
         };
         let Some(member) = self.foca.iter_members().find(is_target) else { return };
         if self.suspected.iter().any(|suspicion| suspicion.matches(member)) {
@@ -330,21 +333,49 @@ impl Pool {
         log_error(result, "failed to announce leaving");
     }
 
+    /// Probes at the full rate until every member has been probed again.
+    pub(super) fn resume_probes(&mut self) {
+        self.quiet_probes = 0;
+    }
+
     /// Returns when the next timer or [suspicion deadline](Self::suspect_silent) is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let suspicions = self.suspected.iter().map(|suspicion| suspicion.until);
-        // A gossip round without updates sends nothing, so it is not worth a wake-up.
         let has_updates = self.foca.updates_backlog() > 0;
-        let mut timers = self.effects.timers.iter();
-        let next =
-            timers.find(|(_, timer)| has_updates || !matches!(timer, Timer::PeriodicGossip(_)));
+        // Probes also spread a changed identity. Their order is shuffled after each round, so it
+        // takes two rounds to reach every member.
+        let is_probing = self.quiet_probes < 2 * self.foca.num_members();
+        // A timer that is not worth a wake-up fires with the next one that is.
+        let next = self.effects.timers.iter().find(|(_, timer)| match timer {
+            Timer::PeriodicGossip(_) => has_updates,
+            Timer::ProbeRandomMember(_) | Timer::PeriodicAnnounceDown(_) => is_probing,
+            _ => true,
+        });
         suspicions.chain(next.map(|((at, _), _)| *at)).min()
     }
 
-    /// Fires all timers that are due.
-    pub(super) fn fire_timers(&mut self, now: Instant) {
+    /// Fires all timers that are due. A failed probe is ignored if its target `is_presumed_alive`.
+    pub(super) fn fire_timers(
+        &mut self,
+        now: Instant,
+        is_presumed_alive: impl Fn(&NodeId) -> bool,
+    ) {
+        if self.foca.updates_backlog() > 0 {
+            self.resume_probes();
+        }
         while self.next_timer().is_some_and(|at| at <= now) {
             let Some((_, timer)) = self.effects.timers.pop_first() else { return };
+            if let Timer::ChangeSuspectToDown { member_id, incarnation, .. } = &timer {
+                // foca would notify even a member that has refuted the suspicion of its death.
+                let is_unrefuted = self
+                    .foca
+                    .iter_members()
+                    .any(|it| it.id() == member_id && it.incarnation() == *incarnation);
+                if !is_unrefuted || is_presumed_alive(&member_id.node) {
+                    continue;
+                }
+            }
+            self.quiet_probes += usize::from(matches!(timer, Timer::ProbeRandomMember(_)));
             let result = self.foca.handle_timer(timer, &mut self.effects);
             log_error(result, "gossip timer");
         }

@@ -19,14 +19,14 @@ async fn nine_idle_nodes_send_few_packets_and_still_detect_a_crash_quickly() {
         nodes.push(Mesh::start(options).unwrap());
         sleep(Duration::from_millis(37)).await;
     }
-    sleep(Duration::from_secs(10)).await;
+    sleep(Duration::from_secs(25)).await;
     let packets = || nodes.iter().map(|it| MemoryNet::datagrams_to(it.local_addr())).sum::<u64>();
     let before = packets();
     sleep(Duration::from_secs(SECONDS)).await;
     let rate = (packets() - before) / SECONDS;
     println!("{rate} packets a second");
     // A keep-alive and its acknowledgement on each of the 36 links make 240.
-    assert!((200..340).contains(&rate), "{rate}");
+    assert!((200..285).contains(&rate), "{rate}");
 
     let mut total = Duration::ZERO;
     for (victim, pause_ms) in nodes[1..].iter().zip([2_030, 2_130, 2_230, 2_330, 2_430, 2_530]) {

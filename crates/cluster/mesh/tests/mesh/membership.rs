@@ -166,3 +166,96 @@ async fn aligned_timers_detect_a_crash_within_the_same_virtual_time() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_keeps_stalling_gets_more_time_until_it_has_recovered() {
+    let all = ["r1/core/1", "r1/core/2", "r2/core/1"];
+    let rig = Rig::new();
+    let nodes = rig.start_all(&all).await;
+    // The cut spares the packets to the node. Like a stalled node, it then measures no silence.
+    let _moved = rig.conditions.register(nodes[2].local_addr(), 4);
+    let stall = async || {
+        rig.conditions.cut(1, 2);
+        tokio::time::sleep(Duration::from_millis(1_600)).await;
+        let is_alive = nodes[0].membership().borrow().is_alive(nodes[2].node());
+        rig.conditions.heal(1, 2);
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        is_alive
+    };
+    assert!(!stall().await);
+    for _ in 0..4 {
+        stall().await;
+    }
+    let views = Vec::from_iter(nodes.iter().map(|mesh| {
+        let mut view = mesh.membership();
+        view.mark_unchanged();
+        view
+    }));
+    for _ in 0..20 {
+        assert!(stall().await);
+    }
+    assert!(views.iter().all(|view| !view.has_changed().unwrap()));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert!(!stall().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_sends_but_no_longer_receives_is_declared_down_before_its_links_time_out() {
+    let all = ["r1/core/1", "r2/core/1", "r3/core/1"];
+    let rig = Rig::new();
+    let nodes = rig.start_all(&all).await;
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    // Conditions apply when a packet is sent, so this affects only the packets to the node.
+    let _moved = rig.conditions.register(nodes[2].local_addr(), 4);
+    rig.conditions.cut(1, 4);
+    rig.conditions.cut(2, 4);
+    let cut = tokio::time::Instant::now();
+    wait_members(&nodes[0], &all[..2]).await;
+    println!("detected after {:?}", cut.elapsed());
+    assert!(cut.elapsed() <= Duration::from_millis(1_850));
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeated_partitions_delay_the_detection_of_neither_the_next_one_nor_a_crash() {
+    let all = ["r1/core/1", "r1/core/2", "r2/core/1"];
+    let rig = Rig::new();
+    let nodes = rig.start_all(&all).await;
+    let is_detected = async || {
+        tokio::time::sleep(Duration::from_millis(1_450)).await;
+        !nodes[0].membership().borrow().is_alive(nodes[2].node())
+    };
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    for drill in 0..8 {
+        rig.conditions.cut(1, 2);
+        assert!(is_detected().await, "partition {drill}");
+        tokio::time::sleep(Duration::from_millis(130) * drill).await;
+        rig.conditions.heal(1, 2);
+        wait_members(&nodes[0], &all).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    nodes[2].crash();
+    assert!(is_detected().await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn joins_drains_and_leaves_do_not_wait_for_the_probes_of_an_idle_mesh() {
+    let rig = Rig::new();
+    let nodes = rig.start_all(&["r1/core/1", "r1/core/2", "r2/core/1", "r3/core/1"]).await;
+    let idle = || tokio::time::sleep(Duration::from_secs(31));
+    let assert_draining = async |expected: Option<bool>| {
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        for mesh in &nodes {
+            let view = mesh.membership().borrow().clone();
+            assert_eq!(view.nodes.get(&node("r2/core/2")).map(|it| it.draining), expected);
+        }
+    };
+    idle().await;
+    let joined = rig.start("r2/core/2", &[&nodes[0]]);
+    assert_draining(Some(false)).await;
+    idle().await;
+    joined.set_draining(true);
+    assert_draining(Some(true)).await;
+    idle().await;
+    joined.shutdown(crate::support::DEADLINE).await;
+    assert_draining(None).await;
+}

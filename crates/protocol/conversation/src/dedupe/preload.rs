@@ -6,13 +6,13 @@
 use wire::change::Recorded;
 use wire::limits::DEDUPE_MS;
 
-use super::{Dedupe, key_hash};
+use super::{Dedupe, KnownHashes, key_hash};
 
 /// Pages start small, because most conversations have few recent changes.
 const PAGE_MIN: usize = 32;
 const PAGE_MAX: usize = 256;
 /// Number of hashes at which a preload is abandoned. It leaves room for new sends.
-const PRELOADED_MAX: usize = 256 * 1_024;
+const PRELOADED_MAX: usize = 8_000_000;
 /// Number of new changes after which an unreadable page is tried again.
 const RETRY_AFTER_CHANGES: u64 = 16;
 /// The `paused_until_ver` of a preload that has reached [`PRELOADED_MAX`].
@@ -92,7 +92,7 @@ impl Dedupe {
             self.forget_hashes(head_ver).paused_until_ver = ABANDONED;
             return;
         }
-        self.known.extend(page.hashes);
+        page.hashes.into_iter().for_each(|hash| self.known.insert(hash));
         unread.last_ver = request.after_ver;
         self.unread.take_if(|it| it.last_ver == 0);
         self.expire_unread(page.oldest_ts_ms, now_ms);
@@ -107,7 +107,7 @@ impl Dedupe {
     }
 
     pub(super) fn forget_hashes(&mut self, head_ver: u64) -> &mut Unread {
-        self.known = self.order.iter().copied().collect();
+        self.known = KnownHashes::Exact(self.order.iter().copied().collect());
         let is_abandoned = self.unread.is_some_and(|it| it.paused_until_ver == ABANDONED);
         let paused_until_ver = if is_abandoned { ABANDONED } else { head_ver };
         self.unread.insert(Unread { paused_until_ver, ..Unread::up_to(head_ver) })
@@ -142,9 +142,12 @@ mod tests {
         for (head_ver, ts_ms, expected_pages, expected) in [
             (5_000, NOW - DEDUPE_MS, 23, (true, true)),
             (5_000, 1, 1, (true, false)),
-            (1 << 30, NOW, 1_028, (false, false)),
+            (1 << 30, NOW, 4, (false, false)),
         ] {
             let (mut dedupe, mut pages) = (Dedupe::partial(head_ver), 0);
+            if head_ver > PRELOADED_MAX as u64 {
+                dedupe.known = KnownHashes::empty_filter(PRELOADED_MAX - 3 * PAGE_MAX);
+            }
             while let Some(request) = dedupe.wants_preload(head_ver) {
                 assert_eq!(skips_lookups(&dedupe), (false, false));
                 dedupe.preload(request, Some(page(request, ts_ms)), head_ver, NOW);
@@ -156,6 +159,21 @@ mod tests {
             let restarts = dedupe.wants_preload(head_ver + 1).is_some();
             assert_eq!(restarts, expected.0, "an overflow does not repeat an abandoned preload");
         }
+    }
+
+    #[test]
+    fn after_a_million_requests_every_retry_and_hardly_any_new_send_needs_a_lookup() {
+        const HEAD_VER: u64 = 1_000_000;
+        let mut dedupe = Dedupe::partial(HEAD_VER);
+        while let Some(request) = dedupe.wants_preload(HEAD_VER) {
+            dedupe.preload(request, Some(page(request, NOW)), HEAD_VER, NOW);
+        }
+        assert_eq!(skips_lookups(&dedupe), (true, true));
+        let needs_lookup = |ver: u64| dedupe.known.may_contain(xxh3_64(&ver.to_le_bytes()));
+        assert!((0..HEAD_VER).all(needs_lookup));
+        let lookups = (HEAD_VER..).take(100_000).filter(|ver| needs_lookup(*ver)).count();
+        assert!(lookups < 50, "{lookups}");
+        assert_eq!(dedupe.estimated_bytes(), 8 << 20);
     }
 
     #[test]

@@ -5,16 +5,16 @@ use wire::ConversationId;
 
 use super::row::{ClusteringKey, Kind, Partition, WholeRow};
 
-/// Describes an immutable object with message rows or change rows of one bucket.
+/// Describes an immutable object with message rows of one bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColdObjectRow {
     pub conversation: ConversationId,
-    /// The code of the rows' [`Kind`].
-    pub kind: u8,
-    /// The lowest seq or `ver` in the object.
+    /// The lowest seq in the object.
     pub first: u64,
-    /// The highest seq or `ver` in the object.
+    /// The highest seq in the object.
     pub last: u64,
+    /// The time of that message, which dates the placeholders if the object is lost.
+    pub last_ts_ms: u64,
     /// The revision of the zone's cold history at which the object was created.
     pub revision: u64,
     /// A random number, so that no name is used twice.
@@ -42,10 +42,10 @@ impl ColdObjectRow {
         Partition::Bucket(conversation, 0)
     }
 
-    /// Returns the key prefix of the objects that start at a number.
+    /// Returns the key prefix of the objects that start at a seq.
     #[must_use]
-    pub fn key_prefix(kind: u8, first: u64) -> Vec<u8> {
-        [&[kind][..], &first.to_be_bytes()].concat()
+    pub fn key_prefix(first: u64) -> Vec<u8> {
+        first.to_be_bytes().to_vec()
     }
 }
 
@@ -57,7 +57,7 @@ impl WholeRow for ColdObjectRow {
     }
 
     fn key(&self) -> ClusteringKey {
-        let mut key = Self::key_prefix(self.kind, self.first);
+        let mut key = Self::key_prefix(self.first);
         key.extend(self.nonce.to_be_bytes());
         ClusteringKey::Encoded(key.into())
     }

@@ -325,9 +325,9 @@ fn the_row_encoding_matches_the_golden_file() {
     let mark = ScrubMarkRow { conversation, ver: 7, at: Position::default() };
     let object = ColdObjectRow {
         conversation,
-        kind: Kind::Message.code(),
         first: 1,
         last: 2,
+        last_ts_ms: 6,
         revision: 3,
         nonce: 4,
         sha256: [5; 32],

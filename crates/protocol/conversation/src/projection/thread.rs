@@ -34,6 +34,10 @@ pub struct ReplyRow {
     pub conversation: ConversationId,
     pub root: u64,
     pub seq: u64,
+    /// With `at`, this lets an owner recount a thread whose replies are in cold history.
+    pub reply_no: u32,
+    /// See [`ThreadRow::at`].
+    pub at: Position,
 }
 
 impl WholeRow for ReplyRow {

@@ -21,6 +21,7 @@
 //! to its clients ([`delivery`]), changes to a message ([`amendments`]), [`scrubbing`],
 //! [`restoring`] a backup, the commits and key packages of [`mls`], the [`preload`] of
 //! deduplication state, table [`splits`], and the embedded store's [`repair`] and [`heartbeats`].
+//! [`unread_root`] covers replies while cold history is unavailable.
 //!
 //! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every
 //! search prints the number of states that it visited.
@@ -41,6 +42,7 @@ mod restoring;
 mod scrubbing;
 mod search;
 mod splits;
+mod unread_root;
 mod votes;
 mod world;
 

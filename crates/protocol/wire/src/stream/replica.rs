@@ -44,6 +44,8 @@ pub enum ToReplica {
     },
     /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this.
     Subscribe,
+    /// Asks for the announcements that were [paused](Announcement::Paused).
+    Resume,
     /// The replica sent a frame of a kind that this node does not recognize.
     Unsupported {
         /// The unrecognized kind.
@@ -88,6 +90,8 @@ pub enum Announcement {
         /// Whether it holds further frames back until its next `Batch`.
         is_holding: bool,
     },
+    /// Like `Batch`, but the next one may not be sent until [`ToReplica::Resume`] asks for it.
+    Paused,
     /// A frame from a newer node.
     Unknown(Unknown),
 }
@@ -118,6 +122,7 @@ kinds! {
     153 => Frame { shard, term, heads },
     154 => Terms { terms },
     155 => Batch { is_holding },
+    156 => Paused,
 }
 
 kinds! {
@@ -125,5 +130,6 @@ kinds! {
     150 => Read { rid, reader, conversation, query, as_of },
     151 => ReadLatest { rid, reader, conversation, shard, query, at_least_ver },
     152 => Subscribe,
+    157 => Resume,
     UNSUPPORTED => Unsupported { kind },
 }

@@ -59,6 +59,8 @@ fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
         ("frame", frame.to_bytes()),
         ("terms", terms.to_bytes()),
         ("batch", batch.to_bytes()),
+        ("paused", Announcement::Paused.to_bytes()),
+        ("resume", ToReplica::Resume.to_bytes()),
     ];
     check("announcement", encoded.map(|(name, bytes)| (name, bytes.to_vec())));
     assert_numbered_compat([read, ToReplica::Subscribe]);

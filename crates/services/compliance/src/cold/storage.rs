@@ -149,14 +149,18 @@ pub(crate) async fn call(shared: &Shared, mut call: Call) -> Result<Reply, Refus
 async fn put(shared: &Shared, object: &ColdObjectRow, bytes: Bytes) -> Result<(), Refusal> {
     let store = &shared.context.store;
     let archive = shared.archives.open(object.conversation.shard.zone).await?;
-    if !catalogue::was_retired(store, object).await.map_err(unreadable)? {
-        // Unlike `put`, this leaves the disk reserve to the logs.
-        archive.put_stream(&object::key(object), service::body(bytes)).await?;
-        if !catalogue::was_retired(store, object).await.map_err(unreadable)? {
-            return Ok(());
+    let check = || async {
+        if catalogue::was_retired(store, object).await.map_err(unreadable)? {
+            return Err(Refusal::new(ErrorCode::Conflict, "another purge has replaced the object"));
         }
+        Ok(())
+    };
+    super::fence::put(&archive.storage, &object::key(object), bytes, Box::pin(check())).await?;
+    let checked = check().await;
+    // The process may have been suspended for longer than a bucket's fence lasts.
+    if checked.as_ref().is_err_and(|it| it.code == ErrorCode::Conflict) {
         let directory = object::directory(object.conversation);
         archive.delete_under(&format!("{directory}/{}", object::name(object))).await?;
     }
-    Err(Refusal::new(ErrorCode::HomeUnavailable, "another purge has replaced the object"))
+    checked
 }

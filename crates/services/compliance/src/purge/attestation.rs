@@ -20,24 +20,19 @@ pub(super) struct Batch {
 
 pub(super) type Batches = Vec<(TenantId, Batch)>;
 
-/// Lists the erasures that are hidden but not purged. Each tenant has at least one batch.
+/// Lists the erasures that are hidden but not purged. An empty batch comes first, so that a run
+/// without any can be saved too.
 pub(super) async fn hidden(
     shared: &Shared,
     zone: ZoneId,
     tenants: &[TenantId],
 ) -> Result<Batches, Refusal> {
     let used = shared.context.used_tenants(zone).await?;
-    let mut batches = Vec::new();
-    for tenant in tenants {
-        let mut hidden = Vec::new();
-        if used.contains(tenant) {
-            erasure::wait_for_mentions(shared, tenant).await?;
-            hidden = erasure::hidden(shared, tenant).await?;
-            erasure::sweep_tenant_again(shared, tenant).await?;
-        }
-        if hidden.is_empty() {
-            batches.push((tenant.clone(), Batch::default()));
-        }
+    let mut batches = Vec::from_iter(tenants.first().map(|it| (it.clone(), Batch::default())));
+    for tenant in tenants.iter().filter(|tenant| used.contains(*tenant)) {
+        erasure::wait_for_mentions(shared, tenant).await?;
+        let hidden = erasure::hidden(shared, tenant).await?;
+        erasure::sweep_tenant_again(shared, tenant).await?;
         for chunk in hidden.chunks(BATCH_MAX) {
             let ids = chunk.iter().map(|erasure| erasure.id.to_string()).collect();
             batches.push((tenant.clone(), Batch { ids }));

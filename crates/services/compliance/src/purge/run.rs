@@ -92,12 +92,12 @@ impl<'a> Run<'a> {
 
     /// Purges everything that is hidden. If that needs the operator's commands, saves the run.
     pub(super) async fn on_demand(mut self) -> Report {
-        let (shared, tenants) = (self.shared, &self.tenants.clone());
+        let (shared, zone) = (self.shared, self.zone.id);
         self.contact_regions().await;
         let hidden = Box::pin(self.purge(Keep::Nothing)).await;
         if !self.commands.is_empty() && self.problems.is_empty() {
             let id = self.started_ms;
-            self.step("saving the purge", || uncompacted::save(shared, tenants, id, &hidden)).await;
+            self.step("saving the purge", || uncompacted::save(shared, zone, id, &hidden)).await;
             self.commands
                 .push(format!("# Repeat `hearth admin purge` with --compacted --run {id}"));
         }
@@ -106,9 +106,9 @@ impl<'a> Run<'a> {
 
     /// Completes an earlier run whose commands the operator has executed.
     pub(super) async fn confirm(mut self, id: Option<u64>) -> Report {
-        let (shared, tenants) = (self.shared, &self.tenants.clone());
+        let (shared, zone) = (self.shared, self.zone.id);
         self.contact_regions().await;
-        let runs = self.step("attesting", || uncompacted::list(shared, tenants)).await;
+        let runs = self.step("attesting", || uncompacted::list(shared, zone)).await;
         if runs.is_empty() && id.is_none() {
             // The embedded store needs no compaction, so this is an ordinary purge there.
             Box::pin(self.purge(Keep::Nothing)).await;
@@ -120,7 +120,7 @@ impl<'a> Run<'a> {
             Ok(id) => {
                 self.attest(&runs[&id]).await;
                 if self.problems.is_empty() {
-                    self.step("attesting", || uncompacted::clear(shared, tenants, id)).await;
+                    self.step("attesting", || uncompacted::clear(shared, zone, id)).await;
                 }
                 self.record(id).await;
             }
@@ -172,13 +172,24 @@ impl<'a> Run<'a> {
         if !self.problems.is_empty() {
             // The archiver needs every region and finished scrubs.
             self.clean.retain(|_| !exists);
+            if exists && self.waiting_for.is_empty() {
+                self.report_lost_objects(cold).await;
+            }
             return;
         }
         if self.tenants.is_empty() || (!exists && zone.archive_after.is_none()) {
             return;
         }
         let chats = &self.step(STEP, || cold.long_chats(logs)).await;
-        self.step(STEP, || cold.refresh(chats)).await;
+        if let Err(error) = cold.refresh(chats).await {
+            // Retries cannot bring back an object that no region has.
+            match cold.repair(chats, self.shared.context.node.region).await {
+                Ok(()) => self.step(STEP, || cold.refresh(chats)).await,
+                Err(_) => self.fail(STEP, error.message),
+            }
+        }
+        // This waits for unfinished writes, so it precedes those that contain no hidden data.
+        self.in_all_regions("purge.cold", self.retries()).await;
         let mut outcome = Ok(());
         for &region in &zone.regions {
             outcome = outcome.and(cold.repair(chats, region).await);
@@ -201,7 +212,13 @@ impl<'a> Run<'a> {
             tracing::error!(zone = zone.name, %error, "failed to move or repair cold history");
             self.cold_history_error = Some(error.message);
         }
-        self.in_all_regions("purge.cold", self.retries()).await;
+    }
+
+    /// A lost object may have failed a scrub, and the operator needs the names of all of them.
+    async fn report_lost_objects(&mut self, cold: &ColdHistory<'_>) {
+        let chats = self.step("cold history", || cold.long_chats(&[])).await;
+        let repaired = cold.repair(&chats, self.shared.context.node.region).await;
+        self.cold_history_error = repaired.err().map(|error| error.message);
     }
 
     async fn record(&self, started_ms: u64) {
@@ -362,7 +379,15 @@ impl Retries {
             let limit = if self.cancels { deadline - Instant::now() } else { Duration::MAX };
             match timeout(limit, Box::pin(attempt())).await {
                 Ok(Ok(value)) => return Ok(value),
-                Ok(Err(refusal)) => failure = refusal,
+                Ok(Err(refusal)) => {
+                    if refusal.message != failure.message {
+                        tracing::info!(
+                            error = refusal.message,
+                            "a step of the purge failed, retrying"
+                        );
+                    }
+                    failure = refusal;
+                }
                 Err(_) => break,
             }
             backoff.pause().await;

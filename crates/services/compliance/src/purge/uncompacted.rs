@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use wire::TenantId;
+use wire::ZoneId;
 use wire::command::Refusal;
 
 use super::attestation::{Batch, Batches};
@@ -19,9 +19,9 @@ const RUNS_MAX: usize = 8;
 
 pub(super) type Runs = BTreeMap<u64, Batches>;
 
-pub(super) async fn list(shared: &Shared, tenants: &[TenantId]) -> Result<Runs, Refusal> {
+pub(super) async fn list(shared: &Shared, zone: ZoneId) -> Result<Runs, Refusal> {
     let mut runs = Runs::new();
-    for tenant in tenants {
+    for tenant in &shared.context.tenants_with_table(zone, TABLE).await? {
         for (key, batch) in shared.context.table(tenant, TABLE).list::<Batch>("").await? {
             if let Some(id) = key.split_once('/').and_then(|(id, _)| id.parse::<u64>().ok()) {
                 runs.entry(id).or_default().push((tenant.clone(), batch));
@@ -33,13 +33,13 @@ pub(super) async fn list(shared: &Shared, tenants: &[TenantId]) -> Result<Runs, 
 
 pub(super) async fn save(
     shared: &Shared,
-    tenants: &[TenantId],
+    zone: ZoneId,
     id: u64,
     batches: &Batches,
 ) -> Result<(), Refusal> {
-    let ids: Vec<u64> = list(shared, tenants).await?.into_keys().collect();
+    let ids: Vec<u64> = list(shared, zone).await?.into_keys().collect();
     if ids.len() >= RUNS_MAX && !ids.contains(&id) {
-        delete(shared, tenants, ids[1]).await?;
+        delete(shared, zone, ids[1]).await?;
     }
     for (n, (tenant, batch)) in batches.iter().enumerate() {
         shared.context.table(tenant, TABLE).put(&format!("{id}/{n}"), batch).await?;
@@ -63,21 +63,17 @@ pub(super) fn select(runs: &Runs, id: Option<u64>) -> Result<u64, &'static str> 
 
 /// Deletes all runs, because the commands of the confirmed one have reset the grace periods that
 /// the others need. That one is the last, so a repeated confirmation cannot select another.
-pub(super) async fn clear(
-    shared: &Shared,
-    tenants: &[TenantId],
-    confirmed: u64,
-) -> Result<(), Refusal> {
-    for id in list(shared, tenants).await?.into_keys() {
+pub(super) async fn clear(shared: &Shared, zone: ZoneId, confirmed: u64) -> Result<(), Refusal> {
+    for id in list(shared, zone).await?.into_keys() {
         if id != confirmed {
-            delete(shared, tenants, id).await?;
+            delete(shared, zone, id).await?;
         }
     }
-    delete(shared, tenants, confirmed).await
+    delete(shared, zone, confirmed).await
 }
 
-async fn delete(shared: &Shared, tenants: &[TenantId], id: u64) -> Result<(), Refusal> {
-    for tenant in tenants {
+async fn delete(shared: &Shared, zone: ZoneId, id: u64) -> Result<(), Refusal> {
+    for tenant in &shared.context.tenants_with_table(zone, TABLE).await? {
         let table = shared.context.table(tenant, TABLE);
         for (key, _) in table.list::<Batch>(&format!("{id}/")).await? {
             table.delete(&key).await?;

@@ -24,7 +24,6 @@ impl Replicas {
     pub(super) async fn live_rows(
         &self,
         id: ConversationId,
-        kind: Kind,
         first: u64,
     ) -> Result<Content, StoreError> {
         let bucket = Partition::bucket(id, first);
@@ -32,7 +31,7 @@ impl Replicas {
         // One region at a time, because a bucket can be large.
         for replica in &self.0 {
             let numbers = first..=Partition::last_of_bucket(first);
-            merge(&mut rows, replica.stamped_range(kind, &bucket, numbers).await?);
+            merge(&mut rows, replica.stamped_range(Kind::Message, &bucket, numbers).await?);
         }
         Ok(rows)
     }
@@ -47,7 +46,7 @@ impl Replicas {
             self.0.iter().map(|it| catalogue::read(&**it, id, keys.clone())).collect();
         let mut versions = BTreeMap::<_, Vec<ColdObjectRow>>::new();
         for object in try_join_all(reads).await?.into_iter().flatten() {
-            versions.entry((object.kind, object.first, object.nonce)).or_default().push(object);
+            versions.entry((object.first, object.nonce)).or_default().push(object);
         }
         let (mut objects, mut disputed) = (Vec::new(), Vec::new());
         for versions in versions.values() {

@@ -4,7 +4,8 @@
 //! 2. Merge them by stamp, and record the new objects as pending. Check the inputs again.
 //! 3. Write each to every region, and read it back.
 //! 4. Activate the new objects, and then retire the listed ones.
-//! 5. Delete each live row at its own stamp, which leaves any later version.
+//! 5. Delete each live row at its own stamp, which leaves any later version. The row of a
+//!    rewritten message stays.
 //!
 //! No lock is needed, because an archiver removes only what its own objects contain. That includes
 //! a listed object which is pending: it was made from an earlier state of the same rows.
@@ -17,30 +18,30 @@ use conversation::projection::{
     ChangeContent, ClusteringKey, ColdObjectRow, ColdState, Kind, MessageRow, Partition,
     Projection as _, RowId, StampedRow,
 };
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use store::StoreError;
 use tasks::clock::unix_ms;
 use tokio::task::spawn_blocking;
+use wire::{Position, Slot};
 
 use super::{ArchiveError, Archiver, Chat};
 use crate::object::{self, Content, merge};
 use crate::{catalogue, copies};
 
 const ATTEMPTS_MAX: usize = 4;
-const CHANGES_PER_READ: usize = 512;
+pub(super) const CHANGES_PER_READ: usize = 512;
 
 pub(super) struct Bucket<'a> {
     pub(super) archiver: &'a Archiver,
     pub(super) chat: &'a Chat,
-    pub(super) kind: Kind,
-    /// The bucket's first seq or `ver`.
+    /// The bucket's first seq.
     pub(super) first: u64,
 }
 
 impl Bucket<'_> {
     /// Returns the pending and active objects.
     pub(super) async fn objects(&self) -> Result<Vec<ColdObjectRow>, StoreError> {
-        let keys = catalogue::keys_of_bucket(self.kind, self.first);
+        let keys = catalogue::keys_of_bucket(self.first);
         let mut objects = self.archiver.replicas.reconcile(self.chat.id, keys).await?;
         objects.retain(|it| !catalogue::is_retired(it));
         Ok(objects)
@@ -50,9 +51,8 @@ impl Bucket<'_> {
     #[boxed_async]
     pub(super) async fn update(&self, mut listed: Vec<ColdObjectRow>) -> Result<(), ArchiveError> {
         for _ in 0..ATTEMPTS_MAX {
-            let live =
-                self.archiver.replicas.live_rows(self.chat.id, self.kind, self.first).await?;
-            let has_expired = listed.iter().any(|it| it.first < self.expired_before());
+            let live = self.archiver.replicas.live_rows(self.chat.id, self.first).await?;
+            let has_expired = listed.iter().any(|it| it.first < self.chat.first_seq);
             if live.is_empty() && !has_expired && is_tidy(&listed) {
                 return Ok(());
             }
@@ -68,10 +68,6 @@ impl Bucket<'_> {
         Err(ArchiveError::Conflict(self.chat.id))
     }
 
-    fn expired_before(&self) -> u64 {
-        if self.kind == Kind::Message { self.chat.first_seq } else { 0 }
-    }
-
     /// Returns `false` if the inputs are outdated.
     async fn rewrite(&self, listed: &[ColdObjectRow], live: Content) -> Result<bool, ArchiveError> {
         let mut cold = Content::new();
@@ -80,7 +76,7 @@ impl Bucket<'_> {
                 merge(&mut cold, copies::load(&*self.archiver.target, object).await?);
             }
         }
-        let removals = self.removals(&live);
+        let (removals, count) = self.removals(&live, &cold);
         let mut merged = cold.clone();
         merge(&mut merged, live);
         self.drop_scrubbed(&mut merged).await?;
@@ -91,23 +87,31 @@ impl Bucket<'_> {
         } else if !removals.is_empty() {
             self.archiver.raise_revision().await?;
         }
-        let count = removals.len() as u64;
         self.archiver.replicas.write(self.chat.id, removals).await?;
         metrics::counter!("hearth_cold_history_moved_rows_total").increment(count);
         self.archiver.moved_rows.fetch_add(count, Ordering::Relaxed);
         Ok(true)
     }
 
-    fn removals(&self, live: &Content) -> Vec<StampedRow> {
-        let mut removals = Vec::new();
-        for (&number, &(stamp, _)) in live {
-            if stamp < self.chat.settled_before {
-                let partition = Partition::bucket(self.chat.id, number);
-                let id = RowId { partition, kind: self.kind, key: ClusteringKey::Number(number) };
-                removals.push(StampedRow::removal(id, stamp));
+    /// Returns the tombstones, and the number of rows that move. A tombstone is eventually dropped, so
+    /// only a rewritten row itself can keep a replica that returns with an earlier one from serving that.
+    fn removals(&self, live: &Content, cold: &Content) -> (Vec<StampedRow>, u64) {
+        let (mut removals, mut moved) = (Vec::new(), 0);
+        for (&seq, row) in live.iter().filter(|(_, row)| row.0 < self.chat.settled_before) {
+            let (stamp, value) = row;
+            let partition = Partition::bucket(self.chat.id, seq);
+            let id = RowId { partition, kind: Kind::Message, key: ClusteringKey::Number(seq) };
+            if cold.get(&seq) > Some(row) || !MessageRow::is_rewritten(value) {
+                removals.push(StampedRow::removal(id, *stamp));
+                moved += 1;
+            } else if cold.get(&seq) < Some(row)
+                && let Some(slot) = stamp.slot.0.checked_sub(1)
+            {
+                // A region that has only an earlier version then reads the object.
+                removals.push(StampedRow::removal(id, Position { slot: Slot(slot), ..*stamp }));
             }
         }
-        removals
+        (removals, moved)
     }
 
     /// Drops the messages that a scrub has removed. Its tombstones cannot be read, but it first
@@ -115,7 +119,7 @@ impl Bucket<'_> {
     async fn drop_scrubbed(&self, rows: &mut Content) -> Result<(), ArchiveError> {
         let conversation = self.chat.id;
         let mut expired = Vec::new();
-        for (&seq, (_, value)) in rows.range(..self.expired_before()) {
+        for (&seq, (_, value)) in rows.range(..self.chat.first_seq) {
             let sent = MessageRow::read(value).ok_or(ArchiveError::Encoding(conversation))?;
             expired.push((sent.ver, seq));
         }
@@ -178,8 +182,7 @@ impl Bucket<'_> {
         rows: &Content,
     ) -> Result<bool, StoreError> {
         if listed.is_empty() {
-            let live =
-                self.archiver.replicas.live_rows(self.chat.id, self.kind, self.first).await?;
+            let live = self.archiver.replicas.live_rows(self.chat.id, self.first).await?;
             return Ok(rows.iter().all(|(number, row)| live.get(number) == Some(row)));
         }
         let objects = self.objects().await?;
@@ -191,14 +194,14 @@ impl Bucket<'_> {
         rows: Content,
         revision: u64,
     ) -> Result<(ColdObjectRow, Bytes), ArchiveError> {
-        let (conversation, kind) = (self.chat.id, self.kind.code());
+        let conversation = self.chat.id;
         let encode = move || {
             let bytes = object::encode(&rows);
             let object = ColdObjectRow {
                 conversation,
-                kind,
                 first: *rows.keys().next()?,
                 last: *rows.keys().next_back()?,
+                last_ts_ms: MessageRow::read(&rows.values().next_back()?.1)?.ts_ms,
                 revision,
                 nonce: rand::random(),
                 sha256: object::sha256(&bytes),
@@ -217,7 +220,8 @@ impl Bucket<'_> {
         for (object, bytes) in std::iter::zip(objects, contents) {
             let put = |region| self.archiver.put_verified(region, object, bytes.clone());
             let puts: Vec<_> = self.archiver.regions.iter().copied().map(put).collect();
-            try_join_all(puts).await?;
+            // A cancelled write would have an unknown outcome, for which purges wait.
+            join_all(puts).await.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
     }

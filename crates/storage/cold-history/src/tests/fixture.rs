@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use wire::change::{Message, Recorded};
 use wire::command::{Draft, Refusal};
+use wire::message::Revision;
 use wire::{ClientMsgId, ConversationKind, Durability, ErrorCode, ShardId, UserId, ZoneId};
 
 use super::*;
@@ -112,6 +113,15 @@ pub(super) fn message(seq: u64, text: &str) -> Recorded {
     Change { conversation: ID, ver: seq, epoch: Epoch(1), ts_ms: seq, event }.into()
 }
 
+pub(super) fn revised(seq: u64, text: &str) -> Recorded {
+    let mut change = message(seq, text).into_change();
+    if let Event::Message(message) = &mut change.event {
+        let by = message.sender.clone();
+        message.revision = Some(Revision { by, ts_ms: seq, deleted: false, sent_fingerprint: 1 });
+    }
+    change.into()
+}
+
 pub(super) struct Zone {
     pub(super) stores: Simulated,
     pub(super) storage: Arc<Storage>,
@@ -134,7 +144,7 @@ impl Zone {
         let frame =
             LogFrame { epoch: Epoch(1), slot: Slot(0), ts_ms: 1, changes, receipts: Vec::new() };
         let mut rows = project(&frame);
-        rows.retain(|row| KINDS.contains(&row.id.kind));
+        rows.retain(|row| [Kind::Message, Kind::Change].contains(&row.id.kind));
         zone.write(rows).await;
         zone
     }
@@ -147,7 +157,7 @@ impl Zone {
     }
 
     pub(super) async fn edit(&self, seq: u64, text: &str) {
-        let edited = message(seq, text);
+        let edited = revised(seq, text);
         let row = MessageRow { conversation: ID, seq, change: edited.bytes().clone() };
         self.write(vec![StampedRow::new(&row, at(self.slot.fetch_add(1, SeqCst)))]).await;
         self.expected.lock()[seq as usize - 1] = edited;
@@ -171,7 +181,7 @@ impl Zone {
     pub(super) async fn purge(&self, chat: &Chat) -> Result<(), ArchiveError> {
         let archiver = self.archiver();
         archiver.refresh(chat).await?;
-        archiver.archive(chat, Kind::Message, 1).await?;
+        archiver.archive(chat, 1).await?;
         self.sweep().await
     }
 
@@ -183,7 +193,7 @@ impl Zone {
     }
 
     pub(super) async fn live_messages(&self) -> usize {
-        self.stores.store(SHARD.home).messages(ID, 1, 2_048).await.unwrap().len()
+        self.stores.store(REGIONS[2]).messages(ID, 1, 2_048).await.unwrap().len()
     }
 
     pub(super) async fn assert_complete(&self) {
@@ -194,11 +204,11 @@ impl Zone {
         }
     }
 
-    /// Asserts that a purge leaves one object in each region, and no row or replaced text.
+    /// Asserts that a purge leaves one object in each region, only the edited row, and no replaced text.
     pub(super) async fn assert_converges(&self, replaced: &str) {
         self.purge(&CHAT).await.unwrap();
         self.assert_complete().await;
-        assert_eq!(self.live_messages().await, 0);
+        assert_eq!(self.live_messages().await, 1);
         assert_eq!(self.storage.objects.lock().len(), REGIONS.len());
         assert!(self.storage.contains("<1>") && !self.storage.contains(replaced));
     }

@@ -1,34 +1,60 @@
-//! Lost objects, and lost rows of the catalogue.
+//! Lost objects, lost rows of the catalogue, and outdated replicas.
 
 use super::*;
 
 #[tokio::test(start_paused = true)]
 async fn an_accepted_loss_leaves_no_gap_and_keeps_every_remaining_message() {
-    for lost in [&KINDS[..1], &KINDS[1..], &KINDS[..]] {
-        let zone = Zone::with_messages(4).await;
-        let archiver = zone.archiver();
-        for kind in KINDS {
-            archiver.archive(&CHAT, kind, 1).await.unwrap();
-        }
-        zone.edit(4, "edited").await;
-        for kind in lost {
-            let prefix = format!("{}-", kind.code());
-            zone.storage.objects.lock().retain(|(_, name), _| !name.starts_with(&prefix));
-        }
-        archiver.accept_loss(&CHAT, 4).await.unwrap();
-        zone.purge(&CHAT).await.unwrap();
-        archiver.repair(ID, SHARD.home).await.unwrap();
-        let changes = zone.reader(SHARD.home).changes(ID, 0, 9).await.unwrap();
-        assert_eq!(changes.len(), 4);
-        for (found, sent) in std::iter::zip(changes, zone.expected.lock().clone()) {
-            if lost.contains(&Kind::Message) && sent.ver < 4 {
-                let message = found.event.message().unwrap();
-                assert!(message.is_deleted() && message.seq == sent.ver && found.ver == sent.ver);
-            } else {
-                assert_eq!(found, sent);
-            }
+    let zone = edited(true).await;
+    zone.storage.objects.lock().clear();
+    zone.archiver().accept_loss(&CHAT).await.unwrap();
+    zone.purge(&CHAT).await.unwrap();
+    zone.archiver().repair(ID, SHARD.home).await.unwrap();
+    let changes = zone.reader(SHARD.home).changes(ID, 0, 9).await.unwrap();
+    assert_eq!(changes.len(), 4);
+    for (found, sent) in std::iter::zip(changes, zone.expected.lock().clone()) {
+        if sent.ver == 2 {
+            assert_eq!(found, sent);
+        } else {
+            let message = found.event.message().unwrap();
+            assert!(message.is_deleted());
+            assert_eq!((message.seq, found.ver, found.epoch), (sent.ver, sent.ver, sent.epoch));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repair_names_every_lost_object() {
+    let zone = Zone::with_messages(2_049).await;
+    for first in [1, 2_049] {
+        zone.archiver().archive(&CHAT, first).await.unwrap();
+    }
+    zone.storage.objects.lock().clear();
+    let repaired = zone.archiver().repair(ID, SHARD.home).await;
+    assert!(matches!(repaired, Err(ArchiveError::Unreadable(lost)) if lost.len() == 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repaired_snapshot_serves_no_former_text_although_the_tombstones_are_gone() {
+    let zone = edited(true).await;
+    let mut anonymized = fixture::message(3, "<3>").into_change();
+    if let Event::Message(message) = &mut anonymized.event {
+        message.draft.mentions.push(wire::UserId::erased());
+    }
+    let row = MessageRow { conversation: ID, seq: 3, change: anonymized.to_bytes().into() };
+    zone.write(vec![StampedRow::new(&row, at(9))]).await;
+    zone.expected.lock()[2] = anonymized.into();
+    zone.purge(&CHAT).await.unwrap();
+
+    let mut snapshot = Zone::with_messages(4).await;
+    let objects = catalogue::active(&zone.reader(SHARD.home), ID).await.unwrap();
+    snapshot.write(objects.iter().map(catalogue::row).collect()).await;
+    let (rows, bucket) = (zone.stores.store(SHARD.home).stored_rows().0, Partition::bucket(ID, 1));
+    for (seq, (stamp, change)) in rows.stamped_range(Kind::Message, &bucket, 1..=4).await.unwrap() {
+        let row = MessageRow { conversation: ID, seq, change };
+        snapshot.write(vec![StampedRow::new(&row, stamp)]).await;
+    }
+    (snapshot.storage, snapshot.expected) = (zone.storage, zone.expected);
+    snapshot.assert_complete().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -36,15 +62,16 @@ async fn an_object_is_not_given_up_while_a_region_may_have_it() {
     let zone = edited(true).await;
     zone.storage.objects.lock().retain(|(region, _), _| *region == RegionId(3));
     zone.storage.faults.lock().insert(RegionId(3), Fault::Fails);
-    assert!(zone.archiver().accept_loss(&CHAT, 4).await.is_err());
+    assert!(zone.archiver().accept_loss(&CHAT).await.is_err());
     zone.storage.faults.lock().clear();
-    zone.archiver().accept_loss(&CHAT, 4).await.unwrap();
+    zone.archiver().accept_loss(&CHAT).await.unwrap();
     zone.assert_converges("<2>").await;
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_object_whose_record_is_lost_is_not_deleted() {
     let zone = edited(true).await;
+    zone.edit(1, "this row stays").await;
     let objects = catalogue::active(&zone.reader(SHARD.home), ID).await.unwrap();
     zone.write(objects.iter().map(catalogue::removal).collect()).await;
     assert!(matches!(zone.sweep().await, Err(ArchiveError::UnlistedObject(_))));

@@ -65,7 +65,8 @@ async fn a_row_is_removed_at_the_stamp_with_which_it_was_read(fixture: &Fixture<
 async fn removed_rows_do_not_count_towards_a_limit(fixture: &Fixture<'_>) {
     let (store, shard) = (fixture.store(1), fixture.shard(Durability::MultiRegion));
     let id = conversation(shard, 1, ConversationKind::Group);
-    let reply = |seq| StampedRow::new(&ReplyRow { conversation: id, root: 1, seq }, at(1, 1));
+    let row = |seq| ReplyRow { conversation: id, root: 1, seq, reply_no: 1, at: at(1, 1) };
+    let reply = |seq| StampedRow::new(&row(seq), at(1, 1));
     // The removals arrive first, and win although the stamps are equal.
     let removals = [2, 4, 5, 6].map(|seq| StampedRow::removal(reply(seq).id, at(1, 1)));
     store.project(shard, removals.into()).await.expect("projected");

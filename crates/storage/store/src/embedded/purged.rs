@@ -4,10 +4,15 @@
 //! that in the copy. The next purge examines every cell that was written since. It skips the rewrite
 //! only if all of them come from receipts and from [additions](is_addition). Anything else,
 //! including anything unknown, needs a rewrite.
+//!
+//! An expired dedupe row waits for the next rewrite. A scrub cannot find one whose change was lost,
+//! so every rewrite is repeated once the dedupe rows that it kept have expired.
 
+use std::iter::Peekable;
 use std::path::PathBuf;
 
-use conversation::projection::{ChangeRow, DedupeRow, Kind};
+use conversation::projection::{ChangeRow, Kind};
+use fjall::{Guard, Slice};
 use serde::{Deserialize, Serialize};
 use wire::ZoneId;
 use wire::limits::DEDUPE_MS;
@@ -69,7 +74,8 @@ pub(super) struct Purged {
     zone: ZoneId,
     /// The last commit that this covers.
     as_of: Seqno,
-    oldest_dedupe_ms: Option<u64>,
+    /// The time of the last rewrite for this zone.
+    rewritten_ms: Option<u64>,
     /// The sum of the epochs of the logs when all frames were last checked for void ones.
     epochs: Option<u128>,
 }
@@ -78,16 +84,16 @@ impl Purged {
     /// Returns the record for the cells that `filter` has kept, unless more must be removed later.
     pub(super) fn new(filter: &Filter, as_of: Seqno) -> Option<Self> {
         // Unless all replicas have converged, one that missed a deletion could look purged later.
-        (filter.drops_removals && !filter.kept.has_remains).then_some(Self {
+        (filter.drops_removals && !filter.has_remains).then_some(Self {
             zone: filter.request.zone,
             as_of,
-            oldest_dedupe_ms: filter.kept.oldest_dedupe_ms,
+            rewritten_ms: Some(filter.request.now_ms),
             epochs: None,
         })
     }
 
     pub(super) fn load(engine: &Engine, zone: ZoneId) -> Option<Self> {
-        let empty = Self { zone, as_of: Seqno::default(), oldest_dedupe_ms: None, epochs: None };
+        let empty = Self { zone, as_of: Seqno::default(), rewritten_ms: None, epochs: None };
         let is_original = engine.path == generation::path(engine.path.parent()?, 0);
         let found = hint::read(&path(engine, zone)).or(is_original.then_some(empty))?;
         (found.zone == zone && found.as_of <= engine.seqno()).then_some(found)
@@ -101,11 +107,11 @@ impl Purged {
     /// Returns a current record if there is still nothing to remove.
     pub(super) fn renew(engine: &Engine, filter: &Filter) -> Option<Self> {
         let last = Self::load(engine, filter.request.zone).filter(|_| filter.drops_removals)?;
-        let now = last.advance(engine, filter)?;
-        let is_expired = |ts_ms| filter.request.now_ms.saturating_sub(ts_ms) > DEDUPE_MS;
-        if now.oldest_dedupe_ms.is_some_and(is_expired) {
+        if last.rewritten_ms.is_some_and(|ms| filter.request.now_ms.saturating_sub(ms) > DEDUPE_MS)
+        {
             return None;
         }
+        let now = last.advance(engine, filter)?;
         // Valid frames are judged by their rows, now or in the next purge. Void ones have no rows,
         // and only a new term can make an earlier frame void.
         let epochs = Some(filter.request.logs.iter().map(|log| u128::from(log.end.epoch.0)).sum());
@@ -121,31 +127,20 @@ impl Purged {
     }
 
     /// Extends the record to the last commit, unless a row or a key that it adds may hide data.
-    fn advance(mut self, engine: &Engine, filter: &Filter) -> Option<Self> {
+    fn advance(self, engine: &Engine, filter: &Filter) -> Option<Self> {
         let Self { zone, as_of: since, .. } = self;
         let as_of = engine.seqno();
+        let mut cursor = Cursor { engine, keys: None };
         let accept = |key: &[u8], value: &[u8]| {
-            let cell_key = versions::cell_key(Table::Projection, key);
-            Ok(self.add_routine(filter, cell_key, value) && is_only_version(engine, key)?)
+            match routine_kind(filter, versions::cell_key(Table::Projection, key), value) {
+                None => Ok(false),
+                // Only a scrub clears a fingerprint, and its own change is not routine.
+                Some(Kind::Dedupe) => Ok(true),
+                Some(_) => cursor.is_only_version(key),
+            }
         };
         let is_routine = engine.all_written_since(since, zone, Table::Projection, accept).ok()?;
         (is_routine && self.has_same_keys(engine)).then_some(Self { as_of, ..self })
-    }
-
-    /// Returns whether a row is routine, and tracks the oldest dedupe row.
-    fn add_routine(&mut self, filter: &Filter, key: &[u8], value: &[u8]) -> bool {
-        let Some((_, kind, _)) = row_keys::parse(key) else { return false };
-        let Ok((_, bytes)) = cell::peek(key, value) else { return false };
-        if bytes.is_empty() || !ROUTINE_KINDS.contains(&kind) {
-            return false;
-        }
-        if kind == Kind::Dedupe {
-            let Some(entry) = filter.decode::<DedupeRow>(key, bytes) else { return false };
-            self.oldest_dedupe_ms =
-                Some(entry.ts_ms.min(self.oldest_dedupe_ms.unwrap_or(u64::MAX)));
-        }
-        kind != Kind::Change
-            || filter.decode::<ChangeRow>(key, bytes).is_some_and(|it| is_addition(&it))
     }
 
     fn has_same_keys(&self, engine: &Engine) -> bool {
@@ -159,18 +154,50 @@ fn path(engine: &Engine, zone: ZoneId) -> PathBuf {
     engine.path.join(format!("purged-z{}", zone.0))
 }
 
-fn is_only_version(engine: &Engine, engine_key: &[u8]) -> Result<bool, ReplicaError> {
-    if !versions::is_versioned(Table::Projection, engine_key) {
-        return Ok(true);
-    }
-    let key = versions::cell_key(Table::Projection, engine_key);
-    let [first, last] = versions::bounds(key);
-    for row in engine.table(Table::Projection).range(first..=last) {
-        let found = row.key().map_err(damaged)?;
-        // The versions of a key precede those of longer keys.
-        if *found != *engine_key {
-            return Ok(versions::cell_key(Table::Projection, &found) != key);
+/// Returns the kind of a row, or `None` if the row is not routine.
+fn routine_kind(filter: &Filter, key: &[u8], value: &[u8]) -> Option<Kind> {
+    let (_, kind, _) = row_keys::parse(key)?;
+    let (_, bytes) = cell::peek(key, value).ok()?;
+    let is_routine = !bytes.is_empty()
+        && ROUTINE_KINDS.contains(&kind)
+        && (kind != Kind::Change || is_addition(&filter.decode::<ChangeRow>(key, bytes)?));
+    is_routine.then_some(kind)
+}
+
+type Keys = Peekable<Box<dyn Iterator<Item = fjall::Result<Slice>>>>;
+
+/// A position among the engine keys of all rows, so that consecutive rows share one seek.
+struct Cursor<'a> {
+    engine: &'a Engine,
+    /// Never between two versions of a row.
+    keys: Option<Keys>,
+}
+
+impl Cursor<'_> {
+    fn is_only_version(&mut self, engine_key: &[u8]) -> Result<bool, ReplicaError> {
+        if !versions::is_versioned(Table::Projection, engine_key) {
+            return Ok(true);
         }
+        let key = versions::cell_key(Table::Projection, engine_key);
+        let is_this =
+            |next: &fjall::Result<Slice>| next.as_ref().is_ok_and(|it| **it == *engine_key);
+        self.keys.take_if(|keys| !keys.peek().is_some_and(is_this));
+        let mut keys = self.keys.take().unwrap_or_else(|| self.seek(key));
+        keys.next_if(is_this);
+        keys.next_if(Result::is_err).transpose().map_err(damaged)?;
+        // The versions of a key precede those of longer keys.
+        if let Some(Ok(next)) = keys.peek()
+            && versions::cell_key(Table::Projection, next) == key
+        {
+            return Ok(false);
+        }
+        self.keys = Some(keys);
+        Ok(true)
     }
-    Ok(true)
+
+    fn seek(&self, key: &[u8]) -> Keys {
+        let rows = self.engine.table(Table::Projection).range(key.to_vec()..);
+        let keys: Box<dyn Iterator<Item = _>> = Box::new(rows.map(Guard::key));
+        keys.peekable()
+    }
 }

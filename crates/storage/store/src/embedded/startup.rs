@@ -236,12 +236,11 @@ fn has_later_era(witness: &HighWaterMark, own: &[HighWaterMark]) -> bool {
     })
 }
 
-/// Runs `work` for all regions in parallel, because replaying a replica's journals on opening is
-/// CPU-bound.
-fn in_parallel<T: Send, R: Send>(
+/// Runs CPU-bound `work`, such as the replay of journals, for all regions in parallel.
+pub(super) fn in_parallel<T: Send, R: Send, E: Send>(
     regions: impl Iterator<Item = T>,
-    work: impl Fn(T) -> Result<R, OpenError> + Sync,
-) -> Result<Vec<R>, OpenError> {
+    work: impl Fn(T) -> Result<R, E> + Sync,
+) -> Result<Vec<R>, E> {
     let work = &work;
     std::thread::scope(|scope| {
         let threads: Vec<_> = regions.map(|region| scope.spawn(move || work(region))).collect();

@@ -1,13 +1,13 @@
 //! Reads a conversation's retention floor, and its changes without the content below it.
 
 use conversation::projection::{
-    ChangeEntry, ClusteringKey, FloorRow, Partition, with_unexpired_messages,
+    ChangeContent, ClusteringKey, FloorRow, Partition, with_unexpired_messages,
 };
-use futures_util::future::try_join;
+use futures_util::future::try_join3;
 use wire::change::Recorded;
 use wire::{ConversationId, Position};
 
-use super::{Rows, read_one};
+use super::{Rows, read_one, scattered_messages};
 use crate::contract::{Projections as _, StoreError};
 
 pub(super) async fn first_seq(rows: &impl Rows, id: ConversationId) -> Result<u64, StoreError> {
@@ -28,8 +28,22 @@ pub(super) async fn placed_changes(
     if entries.is_empty() {
         return Ok(Vec::new());
     }
-    let mut seqs: Vec<u64> = entries.iter().filter_map(ChangeEntry::seq).collect();
-    seqs.sort_unstable();
-    let (messages, first_seq) = try_join(rows.messages_at(id, &seqs), first_seq(rows, id)).await?;
+    let (mut sent, mut revised) = (Vec::new(), Vec::new());
+    for entry in &entries {
+        match entry.content {
+            ChangeContent::Message(seq) => sent.push(seq),
+            ChangeContent::Revised(seq, _) => revised.push(seq),
+            ChangeContent::Change(_) => {}
+        }
+    }
+    sent.sort_unstable();
+    revised.sort_unstable();
+    revised.dedup();
+    revised.retain(|seq| sent.binary_search(seq).is_err());
+    // A revised message is never in cold history, but those between two of them may be.
+    let revised = Box::pin(scattered_messages(rows, id, &revised));
+    let (mut messages, revised, first_seq) =
+        try_join3(rows.messages_at(id, &sent), revised, first_seq(rows, id)).await?;
+    messages.extend(revised);
     Ok(with_unexpired_messages(entries, messages, first_seq))
 }

@@ -1,5 +1,7 @@
 //! `hearth admin purge`: removes hidden data from the files of a zone.
 
+use std::io::IsTerminal as _;
+
 use anyhow::ensure;
 use clap::Args;
 use control_api::PurgeStatus;
@@ -51,6 +53,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         // The reply is `null` while the purge is running.
         if let Some(status) = core.compliance(&data, Some(&zone), "purge", &query).await? {
             break status;
+        }
+        if std::io::stderr().is_terminal() {
+            out::note("still purging: the node's log names any step that is being retried");
         }
     };
     // Later problems usually follow from the first, and the node logs them.

@@ -62,7 +62,7 @@ async fn two_nodes_that_change_identity_simultaneously_learn_of_both_changes() {
         pools.iter_mut().for_each(|pool| pool.set_draining(draining));
         for _ in 0..20 {
             tokio::time::advance(Duration::from_millis(100)).await;
-            pools.iter_mut().for_each(|pool| pool.fire_timers(Instant::now()));
+            pools.iter_mut().for_each(|pool| pool.fire_timers(Instant::now(), |_| false));
             exchange(&mut pools);
         }
         assert!(pools.iter().all(|pool| knows_draining(pool) == draining), "within two seconds");
@@ -75,9 +75,40 @@ async fn a_suspect_that_becomes_reachable_stays_alive_without_a_refutation() {
     let (silent, grace) = ([(other.me().node.clone(), 1)], Duration::from_millis(500));
     let start = Instant::now();
     let mut members_at = |graces: u32, silent: &[(NodeId, u64)]| {
-        pool.suspect_silent(silent, start + grace * graces, grace);
+        pool.suspect_silent(silent, start + grace * graces, |_| grace);
         pool.members().count()
     };
     assert_eq!([members_at(0, &silent), members_at(1, &[])], [1, 1]);
     assert_eq!([members_at(2, &silent), members_at(3, &silent)], [1, 0]);
+}
+
+/// Runs the timers of the first pool for `steps` times 100 ms.
+async fn run(pools: &mut [Pool; 2], steps: u32, is_lossy: bool, is_presumed_alive: bool) {
+    for _ in 0..steps {
+        tokio::time::advance(Duration::from_millis(100)).await;
+        pools[0].resume_probes();
+        pools[0].fire_timers(Instant::now(), |_| is_presumed_alive);
+        if is_lossy {
+            drop(pools[0].outgoing());
+        }
+        exchange(pools);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_probes_remove_a_member_only_if_its_link_has_also_failed() {
+    let mut pools = joined();
+    for (is_presumed_alive, members) in [(true, 1), (false, 0)] {
+        run(&mut pools, 30, true, is_presumed_alive).await;
+        assert_eq!(pools[0].members().count(), members);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_refutes_a_suspicion_does_not_have_to_rejoin() {
+    let mut pools = joined();
+    run(&mut pools, 6, true, false).await;
+    run(&mut pools, 30, false, false).await;
+    let member = pools[0].foca.iter_members().next().unwrap();
+    assert_eq!((member.incarnation(), pools[1].me().change), (1, 0));
 }

@@ -21,12 +21,13 @@ use wire::{RegionId, ZoneId};
 use super::super::engine::{Closed, Engine, Seqno, damaged};
 use super::super::highwater::HighWaterMark;
 use super::super::purged::Purged;
+use super::super::startup::in_parallel;
 use super::super::target::{Recording, Target};
 use super::super::{files, generation};
 use super::{CLOSE_WAIT, RegionReplica, RegionState, Scope, Shared, State};
 use crate::cell::{Cell, Table};
 use crate::contract::PurgeOutcome;
-use crate::purge::{Filter, Kept};
+use crate::purge::Filter;
 use crate::quorum::ReplicaError;
 
 /// Number of bytes that are scanned for each write to the copy.
@@ -64,13 +65,13 @@ impl Shared {
 
     /// Completes a purge without a rewrite. Returns `None` if any replica may need one.
     fn confirm_purged(&self, replicas: &[&RegionReplica], filter: &Filter) -> Option<()> {
-        for replica in replicas {
+        let confirm = |replica: &RegionReplica| {
             replica.write_blocking(filter.request.zone, Vec::new()).ok()?;
             let engine = replica.engine().ok()?;
             let purged = Purged::renew(&engine, filter)?;
-            self.finish(replica, &[purged]).ok()?;
-        }
-        Some(())
+            self.finish(replica, &[purged]).ok()
+        };
+        in_parallel(replicas.iter(), |replica| confirm(replica).ok_or(())).ok().map(drop)
     }
 
     /// Deletes the data outside the current database, and records the zones that it has purged.
@@ -163,7 +164,7 @@ impl Rewrite<'_> {
         let old = self.replica.engine()?;
         // Under the lock, the last commit is complete and therefore visible to the copy.
         let started = self.target.lock().engine.seqno();
-        filter.kept = Kept::default();
+        filter.has_remains = false;
         self.copy_rows(filter)?;
         let switched = self.switch(next, closed)?;
         let others = self.shared.zones.keys().filter(|zone| **zone != filter.request.zone);

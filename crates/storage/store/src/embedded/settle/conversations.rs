@@ -1,10 +1,11 @@
 //! Counts the lost messages, and replaces lost changes with placeholders. Readers of the changes
 //! wait at a gap, which would block catching up, indexing and erasure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conversation::projection::{
-    ChangeContent, ChangeEntry, ChangeRow, Content, HeadRow, Partition, StampedRow, UserIndexRow,
+    ChangeContent, ChangeEntry, ChangeRow, Content, HeadRow, MessageRow, Partition, StampedRow,
+    UserIndexRow,
 };
 use wire::change::{Change, Event, Recorded, Scrubbed};
 use wire::{ConversationId, Durability, Position, ShardId, Slot};
@@ -48,10 +49,7 @@ impl LossyZone<'_> {
         let first_seq = self.store.first_seq(id).await?;
         let head_seq = rows.last_message.as_ref().map_or(0, |last| last.seq);
         let messages = Messages::read(self, id, first_seq, head_seq).await?;
-        let kept = messages.readable.len() as u64;
-        let lost = (head_seq + 1).saturating_sub(first_seq + kept);
-        settlement.messages += kept;
-        settlement.missing.extend((lost > 0).then_some((id, lost)));
+        let (mut unreferenced, mut first_gap) = (messages.cold.clone(), None);
 
         // This stamp wins against all earlier eras, and loses against every term of the new one.
         let stamp = Position { epoch: settlement.era.floor(), slot: Slot(0) };
@@ -65,6 +63,11 @@ impl LossyZone<'_> {
             }
             let entry: Option<ChangeEntry> = page.next();
             at = entry.as_ref().map_or(at, |entry| entry.at);
+            match entry.as_ref().map(|entry| &entry.content) {
+                Some(ChangeContent::Message(seq)) => _ = unreferenced.remove(seq),
+                Some(ChangeContent::Change(_) | ChangeContent::Revised(..)) => {}
+                None => first_gap = first_gap.or(Some((ver, at.epoch))),
+            }
             if let Some(log) = &mut log {
                 log.add_term(at);
                 if log.lease.starts.owns(at) {
@@ -75,6 +78,16 @@ impl LossyZone<'_> {
             let row = StampedRow::new(&ChangeRow { conversation: id, ver, at, content }, stamp);
             self.write(id.shard, &[row]).await?;
         }
+        // If their object returned, no erasure would find these messages.
+        let (ver, epoch) = first_gap.unwrap_or((head.head_ver, head.epoch));
+        for &seq in &unreferenced {
+            let row = StampedRow::new(&MessageRow::lost(id, seq, ver, epoch, 0), stamp);
+            self.write(id.shard, &[row]).await?;
+        }
+        let kept = (messages.readable.len() + messages.cold.len() - unreferenced.len()) as u64;
+        let lost = (head_seq + 1).saturating_sub(first_seq + kept);
+        settlement.messages += kept;
+        settlement.missing.extend((lost > 0).then_some((id, lost)));
         Ok(())
     }
 }
@@ -84,6 +97,8 @@ struct Messages {
     first_seq: u64,
     /// The `seq` and `ver` of each, in order.
     readable: Vec<(u64, u64)>,
+    /// The seqs in objects that are unavailable. Giving those up is a separate decision.
+    cold: BTreeSet<u64>,
 }
 
 impl Messages {
@@ -93,21 +108,27 @@ impl Messages {
         first_seq: u64,
         head_seq: u64,
     ) -> Result<Self, StoreError> {
-        let mut readable = Vec::new();
+        let (mut readable, mut cold) = (Vec::new(), BTreeSet::new());
         let mut from = first_seq;
         while from <= head_seq {
             // A read ends at a bucket in which it finds nothing.
             let end_of_bucket = Partition::last_of_bucket(from);
             let to = (from + PAGE_ROWS as u64).min(end_of_bucket).min(head_seq);
-            let page = zone.store.messages(id, from, to).await?;
+            let page = zone.store.messages(id, from, to).await;
+            let page = page.or_else(|error| {
+                cold.extend(from..=to);
+                error.default_if_cold()
+            })?;
             readable.extend(page.iter().filter_map(|it| Some((it.event.message()?.seq, it.ver))));
             from = to + 1;
         }
-        Ok(Self { first_seq, readable })
+        Ok(Self { first_seq, readable, cold })
     }
 
     fn is_lost(&self, seq: u64) -> bool {
-        seq >= self.first_seq && self.readable.binary_search_by_key(&seq, |it| it.0).is_err()
+        seq >= self.first_seq
+            && !self.cold.contains(&seq)
+            && self.readable.binary_search_by_key(&seq, |it| it.0).is_err()
     }
 
     /// Returns the new content of a change, if its row or the message that it refers to is lost.
