@@ -143,8 +143,9 @@ async fn examine(store: &dyn Store, id: ConversationId) -> Result<Backlog, Store
     Ok(backlog)
 }
 
-/// Advances a mark at the message `seq` over further messages, by exponential search. Where `seq`
-/// rises as much as `ver`, every change is a new message, which needs no scrub.
+/// Advances `mark` past consecutive new messages, which need no scrub, using exponential search.
+/// `seq` is the message at the mark. A range contains only new messages if `seq` and `ver` increase
+/// by the same amount.
 async fn skip_messages(
     store: &dyn Store,
     mark: &mut ScrubMarkRow,

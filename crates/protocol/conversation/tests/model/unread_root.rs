@@ -1,6 +1,6 @@
-//! Replies to a message whose object of cold history comes and goes, with a lagging projector, slow
-//! reads and reloads. Whatever the production sequencer is ready to decide, it must decide exactly
-//! like one that has just read the whole log.
+//! Models replies to a cold message whose object is intermittently unreadable, with a lagging
+//! projector, slow reads and reloads. Each decision of the production sequencer must match that of
+//! a sequencer that has read the whole log.
 
 use std::hash::{Hash, Hasher};
 
