@@ -99,11 +99,12 @@ impl Limits {
     /// Adapts the limits to a mesh whose replicas are all in this process, with no simulated latency.
     ///
     /// A replica syncs one batch at a time, so overlapping appends mostly make frames smaller. The
-    /// measured round-trip times reflect the machine's load and not a distance.
+    /// measured round-trip times reflect the machine's load, while the distance is below any
+    /// positive minimum.
     #[must_use]
     pub fn without_distance(mut self) -> Self {
         self.pacing_delay_min = LOCAL_PACING_DELAY;
-        if self.voter_rtt_min == Self::default().voter_rtt_min {
+        if !self.voter_rtt_min.is_zero() {
             self.voter_rtt_min = Duration::MAX;
         }
         self

@@ -213,6 +213,10 @@ impl Outbox {
         self.emptied.notify_waiters();
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.state.lock().closed
+    }
+
     /// Closes the outbox after a disconnect, discarding queued and later items.
     pub(crate) fn abandon(&self) {
         let mut state = self.state.lock();

@@ -250,6 +250,12 @@ impl Mesh {
         self.start();
     }
 
+    /// Like [`Mesh::start`], and writes the log of this and all later starts to `log`.
+    pub fn start_logging_to(&mut self, log: &Path) {
+        self.log = Some(log.to_owned());
+        self.start();
+    }
+
     /// Kills the mesh with SIGKILL, without notifying clients.
     pub fn kill_9(&mut self) {
         let mut process = self.process.take().expect("the mesh is running");

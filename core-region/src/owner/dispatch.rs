@@ -6,6 +6,7 @@ use conversation::moving::redirects::Redirect;
 use conversation::shard::Term;
 use tokio::sync::mpsc;
 use wire::command::{Answer, Command, MeshCommand, Query, Refusal, UserCommand};
+use wire::stream::StreamEnd;
 use wire::{ConversationId, Durability, ErrorCode, NodeId, Slot};
 
 use super::OwnerOptions;
@@ -262,12 +263,15 @@ impl Dispatch {
         input: Input,
         lookup: Lookup,
     ) -> Result<(), QueuedRequest> {
-        if let (Lookup::ColdUnavailable, Some(rid)) = (&lookup, input.request.rid()) {
-            input.from.reply(rid, Err(crate::reads::cold_unavailable()));
+        if matches!(input.request, OwnerRequest::Recover { .. }) && input.from.is_closed() {
+            return Ok(());
+        }
+        if matches!(lookup, Lookup::ColdUnavailable) {
+            refuse(&input, crate::reads::cold_unavailable());
             return Ok(());
         }
         if matches!(lookup, Lookup::Failed) {
-            refuse_unreadable(input, "failed to check whether the request is a duplicate");
+            refuse_unreadable(&input, "failed to check whether the request is a duplicate");
             return Ok(());
         }
         if let OwnerRequest::Command { rid, actor, command, .. } = &input.request
@@ -354,8 +358,17 @@ impl Dispatch {
 }
 
 /// Rejects a request because data that it needs is permanently unreadable.
-pub(super) fn refuse_unreadable(input: Input, message: &str) {
+pub(super) fn refuse_unreadable(input: &Input, message: &str) {
+    refuse(input, Refusal::new(ErrorCode::Internal, message));
+}
+
+fn refuse(input: &Input, refusal: Refusal) {
     if let Some(rid) = input.request.rid() {
-        input.from.reply(rid, Err(Refusal::new(ErrorCode::Internal, message)));
+        input.from.reply(rid, Err(refusal));
+    }
+    if matches!(input.request, OwnerRequest::Recover { .. }) {
+        // Later stranded changes must not overtake this one. Ending the attempt drops them, as the
+        // end of a term would, and the salvage submits the whole page again.
+        input.from.end(StreamEnd::Stopping);
     }
 }

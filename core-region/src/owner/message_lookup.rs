@@ -52,7 +52,6 @@ impl MessageLookups {
         let entry = slot.entry.as_ref()?;
         let request = &slot.queue.get_mut(ticket)?.input.request;
         let needed = required_message(entry, request)?;
-        let must_wait = is_salvage(request);
         if !entry.has_projected(needed.seq) {
             if let Some(last_slot) = entry.last_slot {
                 self.projected.request(last_slot.next());
@@ -67,8 +66,7 @@ impl MessageLookups {
         let (location, head_ver) = (entry.conversation.location().clone(), entry.committed_ver);
         Some(Box::pin(async move {
             let is_abandoned = |stamp| location.is_abandoned(stamp, &starts);
-            let attempt = || read(&store, id, head_ver, &needed, is_abandoned);
-            let loaded = if must_wait { retry_forever(attempt).await } else { attempt().await };
+            let loaded = read(&store, id, head_ver, &needed, is_abandoned).await;
             let loaded = loaded.map(Some).unwrap_or_else(|error| {
                 tracing::error!(%error, conversation = %id, seq = needed.seq, "failed to read a message from the store");
                 // After a permanent error the message counts as missing, so its requests are rejected.
@@ -103,19 +101,12 @@ impl MessageLookups {
         }
         for ticket in queue.tickets() {
             if let Some(queued) = queue.get_mut(ticket)
-                && !is_salvage(&queued.input.request)
                 && required_message(entry, &queued.input.request).as_ref() == Some(&needed)
             {
                 queued.lookup = Lookup::ColdUnavailable;
             }
         }
     }
-}
-
-/// A stranded change was acknowledged, so it waits for cold history instead of being rejected. The
-/// salvage has just read the message, so its object is normally cached.
-fn is_salvage(request: &OwnerRequest) -> bool {
-    matches!(request, OwnerRequest::Recover { .. })
 }
 
 /// Reads a message with its valid reactions and replies.

@@ -227,7 +227,7 @@ impl Requests {
                 tracing::error!(%error, conversation = %id, "failed to load a conversation");
                 self.waiting -= slot.queue.len();
                 for request in slot.queue.drain() {
-                    refuse_unreadable(request.input, "failed to load the conversation");
+                    refuse_unreadable(&request.input, "failed to load the conversation");
                 }
                 self.cache.remove(&id);
             }

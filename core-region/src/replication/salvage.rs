@@ -189,7 +189,7 @@ impl Salvager {
     }
 
     /// Caches the objects with the messages that the changes refer to. While one is unavailable, the
-    /// salvage waits here instead of in a conversation's queue, where it would block sends.
+    /// salvage waits here instead of delaying a conversation's sends with each attempt.
     async fn fetch_cold_targets(&self, changes: &[Change]) -> Result<(), StoreError> {
         if self.store.without_cold().is_none() {
             return Ok(());

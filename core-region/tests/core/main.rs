@@ -5,6 +5,7 @@
 mod amendments;
 mod batching;
 mod chaos;
+mod cold_recovery;
 mod consumers;
 mod edge;
 mod failover;

@@ -222,6 +222,7 @@ async fn every_command_reports_a_lost_or_damaged_file_until_its_message_is_delet
     fs::remove_file(&copies(&mesh, &early)[1]).unwrap();
     assert!(notes(backups.command(&mesh, "create")).contains(&early));
 
+    let complete = fs::read_to_string(backups.path("latest")).unwrap();
     let (lost, damaged) = (post("lost").await, post("damaged").await);
     copies(&mesh, &lost).iter().for_each(|path| fs::remove_file(path).unwrap());
     copies(&mesh, &damaged).iter().for_each(|path| fs::write(path, "other").unwrap());
@@ -232,6 +233,7 @@ async fn every_command_reports_a_lost_or_damaged_file_until_its_message_is_delet
     assert_fails(fresh.command(&mesh, "create"), &early).await;
     let target = tempfile::tempdir().unwrap();
     assert_fails(backups.restore(&mesh, &target), "--allow-incomplete").await;
+    assert_fails(backups.restore(&mesh, &target), &format!("--backup {complete}")).await;
     let mut restore = backups.restore(&mesh, &target);
     restore.arg("--allow-incomplete");
     let report = notes(restore);

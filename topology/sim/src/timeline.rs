@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::LookupSpan;
@@ -102,6 +102,11 @@ impl Timeline {
 
 /// Adds the log events of the production code to the timeline.
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Timeline {
+    /// Libraries would otherwise create spans and events for every packet.
+    fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
+        metadata.target().starts_with("hearth_")
+    }
+
     fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
         let mut shard = SpanShard::default();
         attributes.record(&mut shard);
@@ -111,10 +116,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Timeline {
     }
 
     fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
-        let metadata = event.metadata();
-        let is_hearth = metadata.target().starts_with("hearth_");
         let limit = if self.lock().verbose { Level::DEBUG } else { Level::INFO };
-        if !is_hearth || *metadata.level() > limit {
+        if *event.metadata().level() > limit {
             return;
         }
         let mut text = EventText::default();

@@ -1,14 +1,16 @@
 //! A failover while no object of cold history can be read.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use cold_history::catalogue::Revision;
 use cold_history::{Archiver, Chat, Source, Target};
 use conversation::projection::ColdObjectRow;
+use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use parking_lot::Mutex;
+use store::{Layer, Layered, Store, StoreError};
 use tokio::time::sleep;
 use wire::command::Refusal;
 use wire::{Durability, Epoch, ErrorCode, Position, ZoneId};
@@ -21,6 +23,42 @@ use crate::harness::{THREE, eventually};
 struct OneObject {
     bytes: Mutex<Option<Bytes>>,
     reads: AtomicUsize,
+    /// Whether the object is lost between each read by the salvage and the owner's lookup.
+    fails_lookups: AtomicBool,
+    failed_lookups: AtomicUsize,
+}
+
+struct FailingLookups {
+    below: Arc<dyn Store>,
+    storage: Arc<OneObject>,
+}
+
+#[boxed_async]
+impl Layer for FailingLookups {
+    fn below(&self) -> &Arc<dyn Store> {
+        &self.below
+    }
+
+    fn over(&self, below: Arc<dyn Store>) -> Self {
+        Self { below, storage: self.storage.clone() }
+    }
+
+    fn without_cold(&self) -> Option<Arc<dyn Store>> {
+        self.below.without_cold()
+    }
+
+    async fn message(
+        &self,
+        id: ConversationId,
+        needed: &RequiredMessage,
+    ) -> Result<LoadedMessage, StoreError> {
+        if !self.storage.fails_lookups.load(SeqCst) {
+            return self.below.message(id, needed).await;
+        }
+        self.storage.failed_lookups.fetch_add(1, SeqCst);
+        let (live, empty) = (self.below.without_cold().unwrap(), Arc::new(OneObject::default()));
+        cold_history::layer(live, empty, DEADLINE).message(id, needed).await
+    }
 }
 
 #[boxed_async]
@@ -57,7 +95,8 @@ async fn start(at_home: &Arc<OneObject>, elsewhere: &Arc<OneObject>) -> Outage {
     let mut harness = Harness::empty(THREE);
     let cores = ["r1/core/1", "r2/core/1", "r3/core/1"].map(node);
     for (core, storage) in cores.iter().zip([at_home, elsewhere, elsewhere]) {
-        let store = cold_history::layer(harness.store(core.region), storage.clone(), DEADLINE);
+        let below = cold_history::layer(harness.store(core.region), storage.clone(), DEADLINE);
+        let store = Arc::new(Layered(FailingLookups { below, storage: storage.clone() }));
         harness.add_with(core, store, limits());
     }
     harness.wait_for_owners().await;
@@ -108,4 +147,26 @@ async fn neither_a_replay_nor_a_recount_nor_a_salvage_makes_sends_wait_for_an_ob
     *elsewhere.bytes.lock() = at_home.bytes.lock().clone();
     outage.salvage().await;
     assert_eq!(outage.annotations().await, [(1, 3, Some((1, true)))]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_object_lost_during_a_salvage_neither_blocks_sends_nor_reorders_stranded_changes() {
+    let storage = Arc::default();
+    let mut outage = start(&storage, &storage).await;
+    let (ann, group) = (outage.ann.clone(), outage.group);
+    outage.run(&ann, group, [reply("before", 1), react("r", 1), send("after", "x")]).await;
+    storage.fails_lookups.store(true, SeqCst);
+    outage.fail_over().await;
+    outage.harness.simulated().heal(HOME, AWAY);
+    let has_retried = || (storage.failed_lookups.load(SeqCst) > 4).then_some(());
+    eventually("the salvage to retry", has_retried).await;
+    assert_eq!(outage.edge.send(&ann, group, "salvaging", "x").await.seq, 6);
+
+    storage.fails_lookups.store(false, SeqCst);
+    outage.salvage().await;
+    let events = outage.events_since_fork().await;
+    let requests = events.iter().filter_map(Event::request);
+    let ids: Vec<_> = requests.map(|(_, id)| id.as_str()).collect();
+    assert_eq!(ids, ["before", "salvaging", "r", "after"]);
+    assert_eq!(outage.annotations().await, [(1, 2, Some((1, true)))]);
 }

@@ -294,9 +294,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
     let options = RestoreOptions { era, skip };
     let chosen = Box::pin(selection.open(Check::Checksums)).await?;
     if !allow_incomplete && let Err(error) = ensure_complete(&chosen).await {
-        bail!(
-            "{error}. Nothing was restored; pass --allow-incomplete to accept that, or see {GUIDE}"
-        );
+        bail!("{error}. Nothing was restored; --allow-incomplete skips this check. See {GUIDE}");
     }
     if let Some(origin) = chosen.iter().find_map(|backup| backup.copied_from()) {
         out::note(format_args!(

@@ -101,6 +101,10 @@ pub struct Options {
     /// holds
     #[arg(long, value_name = "REGION")]
     accept_loss: Vec<String>,
+    /// After a loss, give up the cold messages of this conversation that only an unreadable object
+    /// could restore. This cannot be undone
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    accept_cold_loss: Vec<wire::ConversationId>,
     /// TOML file of resource limits. Its `[edge]` and `[core]` sections take the `[limits]` keys
     /// shown by `hearth admin config edge` and `hearth admin config core`. In `[store]`,
     /// `reserve_bytes` sets the disk space to keep free
@@ -237,7 +241,7 @@ fn open(
         options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();
     let services = services.with_checks(&world, &world_dir, None)?;
     let ports = control.block_on(data.ports(&world))?;
-    let Options { wan, tls, accept_loss, redis, .. } = options;
+    let Options { wan, tls, accept_loss, accept_cold_loss, redis, .. } = options;
     // A world with an issuer has real users, and a local proxy makes each of them a loopback peer.
     let has_sign_in =
         world.tenants.iter().any(|tenant| tenant.accounts || !tenant.providers.is_empty());
@@ -262,7 +266,7 @@ fn open(
     if let Some(schedule) = schedule.as_ref().filter(|_| !report.unsettled.is_empty()) {
         control.block_on(schedule.check_owner(&resources))?;
     }
-    control.block_on(losses::settle(&mut resources, &report, accept_loss))?;
+    control.block_on(losses::settle(&mut resources, &report, accept_loss, accept_cold_loss))?;
     control.block_on(losses::warn_of_unserved_history(&resources));
     if let Some(schedule) = &schedule {
         control.block_on(schedule.attach(&resources))?;

@@ -2,7 +2,8 @@
 //! session must receive every message of its group once and in order.
 //!
 //! Bare WebSocket servers are the control for memory and for the time to connect. The control for
-//! delivery is the same traffic to a twentieth of the sessions.
+//! delivery is the same traffic to a twentieth of the sessions. A probe, which is a generator with
+//! one group on a surviving edge, measures delivery without the other generators' queues.
 //!
 //! Arguments: the number of sessions (100,000), of edges (8) and of sessions per user (4), and the
 //! messages per second (50). Each process needs `sessions / (edges - 1)` open files.
@@ -28,6 +29,7 @@ use crate::{cpu_s, number};
 const TRAFFIC: Duration = Duration::from_secs(20);
 const KILL_DELAY: Duration = Duration::from_secs(2);
 const CONTROL_DIVISOR: usize = 20;
+const PROBE_MESSAGES: usize = 40;
 
 #[derive(Clone, Copy)]
 struct Size {
@@ -106,23 +108,27 @@ fn measure_control(size: Size) -> Figures {
 struct Generators {
     size: Size,
     processes: Vec<Process>,
+    probe: Process,
 }
 
 impl Generators {
     fn start(size: Size, edges: &[String], deployment: Option<&Deployment>) -> Self {
-        let start = |index| {
+        let start = |index, edges, groups| {
             let setup = Setup {
                 index,
-                edges: edges.to_vec(),
+                edges,
                 dir: deployment.map(|deployment| deployment.dir().to_owned()),
-                groups: size.groups_per_generator,
+                groups,
                 devices: size.devices,
             };
             let mut command = Command::new(std::env::current_exe().unwrap());
             command.arg(generator::COMMAND).arg(serde_json::to_string(&setup).unwrap());
             Process::start(&mut command)
         };
-        Self { size, processes: (0..size.edges).map(start).collect() }
+        let processes =
+            (0..size.edges).map(|n| start(n, edges.to_vec(), size.groups_per_generator));
+        let probe = start(size.edges, vec![edges[1].clone(); size.edges], 1);
+        Self { size, processes: processes.collect(), probe }
     }
 
     fn measure(&mut self, pids: &[u32], kill_edge: impl FnOnce()) -> Figures {
@@ -157,23 +163,32 @@ impl Generators {
 
     /// Runs a step in every generator. Returns the time at which the last session caught up.
     fn step(&mut self, label: &str, step: &Step, meanwhile: impl FnOnce()) -> u64 {
-        let (started, line) = (Instant::now(), serde_json::to_string(step).unwrap());
-        for process in &mut self.processes {
-            writeln!(process.child.stdin.as_mut().unwrap(), "{line}").unwrap();
-        }
+        let started = Instant::now();
+        self.processes.iter_mut().for_each(|process| process.write(step));
+        self.probe.write(&match *step {
+            Step::Open(ref groups) => Step::Open(groups.start.min(1)..1),
+            Step::Send { messages, duration } => {
+                Step::Send { messages: messages.min(PROBE_MESSAGES), duration }
+            }
+        });
         meanwhile();
         let tallies: Vec<Tally> = self.processes.iter_mut().map(Process::read).collect();
-        let mut latencies = Samples::default();
-        for micros in tallies.iter().flat_map(|tally| &tally.latencies_us) {
-            latencies.record(Duration::from_micros(*micros));
-        }
         let disconnects: usize = tallies.iter().map(|tally| tally.disconnects).sum();
         eprint!("    {label}: {:.1?}, {disconnects} disconnects", started.elapsed());
-        if let Some((p50, p99)) = latencies.p50().zip(latencies.p99()) {
-            eprint!(", {} deliveries, p50 {p50:.1} ms, p99 {p99:.1} ms", latencies.len());
-        }
+        print_latencies("deliveries", &tallies);
+        print_latencies("to the probe", &[self.probe.read()]);
         eprintln!();
         tallies.iter().map(|tally| tally.last_synced_ms).max().unwrap()
+    }
+}
+
+fn print_latencies(what: &str, tallies: &[Tally]) {
+    let mut latencies = Samples::default();
+    for micros in tallies.iter().flat_map(|tally| &tally.latencies_us) {
+        latencies.record(Duration::from_micros(*micros));
+    }
+    if let Some((p50, p99)) = latencies.p50().zip(latencies.p99()) {
+        eprint!("; {} {what}, p50 {p50:.1} ms, p99 {p99:.1} ms", latencies.len());
     }
 }
 
@@ -187,6 +202,11 @@ impl Process {
     fn start(command: &mut Command) -> Self {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         Self { stdout: BufReader::new(child.stdout.take().unwrap()), child }
+    }
+
+    fn write(&mut self, step: &Step) {
+        let line = serde_json::to_string(step).unwrap();
+        writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
     }
 
     fn read<T: DeserializeOwned>(&mut self) -> T {

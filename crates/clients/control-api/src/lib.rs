@@ -251,6 +251,9 @@ pub struct PurgeStatus {
     /// The number of message rows that moved, if the zone has cold history.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_rows: Option<u64>,
+    /// The number of messages that were given up, if the purge was asked to accept a loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_messages: Option<u64>,
 }
 
 /// A tenant's permitted regions, and its data that was found outside them.

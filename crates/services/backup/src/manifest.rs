@@ -344,7 +344,12 @@ impl Backup {
     pub async fn ensure_complete(&self) -> anyhow::Result<()> {
         let Manifest { id, zone, missing, writer, .. } = self.manifest();
         if let Some(reason) = missing.first() {
-            bail!("backup {id} of zone {zone} is incomplete: {reason}");
+            // A failure to find an alternative must not hide the reason.
+            let others = Box::pin(all(&self.repository)).await.unwrap_or_default();
+            let complete = others.iter().rfind(|it| it.missing.is_empty());
+            let hint = complete
+                .map(|it| format!(". Select the last complete one with `--backup {}`", it.id));
+            bail!("backup {id} of zone {zone} is incomplete: {reason}{}", hint.unwrap_or_default());
         }
         ensure!(
             self.repository.claim().await?.is_some_and(|claim| claim.owner.era >= writer.era),

@@ -135,6 +135,13 @@ impl Archives {
         self.open_directory(zone, Access::Read).await.map(Some)
     }
 
+    /// Returns the path of `prefix` if the zone uses the local directory, and that lacks it.
+    pub(crate) fn missing_directory(&self, zone: ZoneId, prefix: &str) -> Option<PathBuf> {
+        let path = self.dir.join(prefix);
+        (!self.buckets.contains_key(&zone) && matches!(path.try_exists(), Ok(false)))
+            .then_some(path)
+    }
+
     async fn open_directory(&self, zone: ZoneId, access: Access) -> Result<Archive, Refusal> {
         let Self { context, config, scope, dir, .. } = self;
         let folder = objects::open_directory(

@@ -3,6 +3,7 @@
 
 mod fence;
 mod storage;
+mod strays;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ use crate::archive::Archive;
 use crate::backup_owner::status_shard;
 use crate::zone_scan::{self, unreadable};
 
+const GUIDE: &str = "docs/guides/cold-history.md#failures";
 const CONCURRENT_LOOKUPS_MAX: usize = 64;
 /// Each conversation has one bucket in memory.
 const CONCURRENT_CHATS_MAX: usize = 4;
@@ -80,6 +82,31 @@ impl<'a> ColdHistory<'a> {
 
     pub(crate) fn moved_rows(&self) -> u64 {
         self.archiver.moved_rows()
+    }
+
+    pub(crate) fn lost_messages(&self) -> u64 {
+        self.archiver.lost_messages()
+    }
+
+    /// Describes this region's folder if it is missing.
+    fn missing_folder(&self) -> Option<String> {
+        let (context, zone) = (&self.shared.context, self.zone.id);
+        let path = self.shared.archives.missing_directory(zone, &object::zone_directory(zone))?;
+        let region = context.world.region_name(context.node.region);
+        Some(format!("the folder {} of {region} is missing", path.display()))
+    }
+
+    /// Fails if this region's objects may be on a disk that is not mounted.
+    pub(crate) async fn check_mounted(&self) -> Result<(), Refusal> {
+        if let Some(missing) = self.missing_folder()
+            && self.exists().await?
+        {
+            return Err(bad_request(format!(
+                "{missing}: mount or restore it. If it is permanently lost, create it as an empty \
+                 folder and repeat the command"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns whether the zone may have objects. This does not depend on its configuration.
@@ -167,6 +194,12 @@ impl<'a> ColdHistory<'a> {
             Box::pin(async move { self.archiver.repair(chat.id, region).await.map_err(failed) })
         })
         .await
+        .map_err(|refusal| match self.missing_folder() {
+            Some(missing) => {
+                Refusal { message: format!("{missing}; {}", refusal.message), ..refusal }
+            }
+            None => refusal,
+        })
     }
 
     /// Moves the buckets that were old enough at `started_ms`, before the logs were settled.
@@ -214,18 +247,35 @@ impl<'a> ColdHistory<'a> {
     #[boxed_async]
     pub(crate) async fn sweep(&self) -> Result<(), Refusal> {
         let directory = object::zone_directory(self.zone.id);
-        self.delete_garbage()
-            .await
-            .map_err(|refusal| failed(format!("cannot clean up {directory}: {}", refusal.message)))
+        self.delete_garbage().await.map_err(|refusal| {
+            failed(format!("cannot clean up {directory}: {}; see {GUIDE}", refusal.message))
+        })
+    }
+
+    /// Fails if this region has a copy that [`Self::sweep`] would never delete.
+    #[boxed_async]
+    pub(crate) async fn check_strays(&self) -> Result<(), Refusal> {
+        let zones: Vec<_> = self.shared.context.world.zones.iter().map(|it| it.id).collect();
+        for archive in self.archives(object::DIRECTORY).await? {
+            let checked = strays::check(&archive.storage, self.zone.id, &zones).await;
+            checked.map_err(|refusal| failed(format!("{}; see {GUIDE}", refusal.message)))?;
+        }
+        Ok(())
+    }
+
+    /// Returns this region's storage, after its former folder if that still has `prefix`.
+    async fn archives(&self, prefix: &str) -> Result<Vec<Archive>, Refusal> {
+        let (archives, zone) = (&self.shared.archives, self.zone.id);
+        let mut all = Vec::from_iter(archives.former_directory(zone, prefix).await?);
+        all.push(archives.read(zone).await?);
+        Ok(all)
     }
 
     async fn delete_garbage(&self) -> Result<(), Refusal> {
-        let (archives, zone) = (&self.shared.archives, self.zone.id);
-        if let Some(former) = archives.former_directory(zone, &object::zone_directory(zone)).await?
-        {
-            self.delete_garbage_in(&former).await?;
+        for archive in self.archives(&object::zone_directory(self.zone.id)).await? {
+            self.delete_garbage_in(&archive).await?;
         }
-        self.delete_garbage_in(&archives.read(zone).await?).await
+        Ok(())
     }
 
     async fn delete_garbage_in(&self, storage: &Archive) -> Result<(), Refusal> {

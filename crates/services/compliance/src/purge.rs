@@ -20,6 +20,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use service::{Call, Reply};
 use tokio::sync::watch;
+use topology::world::Zone;
 use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::{ConversationId, ErrorCode, RegionId, TenantId, ZoneId};
@@ -81,6 +82,8 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
             }
             cold.sweep().await?;
         }
+        "purge.strays" => ColdHistory::new(shared, zone).check_strays().await?,
+        "purge.may_accept_loss" => ColdHistory::new(shared, zone).check_mounted().await?,
         "purge.indexes" => context.purge_indexes(zone.id).await?,
         "purge.attest" => attestation::sign(shared, zone, &tenant, call.json().await?).await?,
         _ => return Err(call.unsupported()),
@@ -112,16 +115,15 @@ fn start_or_find(
     shared.context.tasks.spawn_until_stop("purge", async move {
         let _running = owned.purges.running.lock().await;
         let Some(zone) = owned.context.world.zone(zone) else { return };
-        let mut accepted = Ok(());
-        for id in lost {
-            accepted = accepted.and(ColdHistory::new(&owned, zone).accept_loss(id).await);
-        }
+        let cold = ColdHistory::new(&owned, zone);
+        let accepted = Box::pin(accept_losses(&owned, zone, &cold, &lost)).await;
         let purge = Run::new(&owned, zone);
         let mut report = if compacted {
             Box::pin(purge.confirm(run)).await
         } else {
             Box::pin(purge.on_demand()).await
         };
+        report.lost_messages = (!lost.is_empty()).then(|| cold.lost_messages());
         if let Err(refusal) = accepted {
             report.cold_history_error = Some(refusal.message);
         }
@@ -131,6 +133,27 @@ fn start_or_find(
         done.send_replace(Some(report));
     });
     Ok(report)
+}
+
+/// Gives up nothing unless every region has its storage.
+async fn accept_losses(
+    shared: &Shared,
+    zone: &Zone,
+    cold: &ColdHistory<'_>,
+    lost: &[ConversationId],
+) -> Result<(), Refusal> {
+    if !lost.is_empty()
+        && let Some(tenant) = tenants(shared, zone.id).first()
+    {
+        for &region in &zone.regions {
+            call_in(shared, (tenant, region), "purge.may_accept_loss", &Value::Null).await?;
+        }
+    }
+    let mut accepted = Ok(());
+    for &id in lost {
+        accepted = accepted.and(cold.accept_loss(id).await);
+    }
+    accepted
 }
 
 /// This follows the purge, because a full disk must not delay deletions or attestations.

@@ -51,6 +51,8 @@ pub enum ArchiveError {
     NewerObject(String),
     #[error("{0} may be the only copy of its rows, but the database has lost its record")]
     UnlistedObject(String),
+    #[error("older objects are kept, because they may be the last copies: {0}")]
+    LastCopies(StoreError),
 }
 
 /// The state of a conversation whose scrubs have finished.
@@ -71,6 +73,7 @@ pub struct Archiver {
     target: Arc<dyn Target>,
     yields_until: Instant,
     moved_rows: AtomicU64,
+    lost_messages: AtomicU64,
 }
 
 impl Archiver {
@@ -88,6 +91,7 @@ impl Archiver {
             target,
             yields_until,
             moved_rows: AtomicU64::new(0),
+            lost_messages: AtomicU64::new(0),
         }
     }
 
@@ -197,7 +201,8 @@ impl Archiver {
     /// listed and has no row is never activated.
     ///
     /// # Errors
-    /// Fails if a region is unavailable, or the store has never known one of the objects.
+    /// Fails if a region is unavailable, the store has never known one of the objects, or no copy
+    /// of an active object is readable.
     pub async fn garbage(
         &self,
         id: ConversationId,
@@ -223,6 +228,9 @@ impl Archiver {
             if self.is_only_copy(id, name).await? {
                 return Err(ArchiveError::UnlistedObject(path));
             }
+        }
+        for object in objects.into_iter().filter(catalogue::is_active) {
+            copies::fetch(&*self.target, &object).await.map_err(ArchiveError::LastCopies)?;
         }
         self.raise_revision().await?;
         Ok(names)

@@ -27,6 +27,8 @@ pub(crate) const RUNNING_MAX: usize = 16;
 /// Maximum number of running and waiting loads, in total and for one conversation. Further reads fail.
 const LOADS_MAX: usize = 512;
 const LOADS_PER_CONVERSATION_MAX: usize = 64;
+/// A node logs at most one failed read in this time.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The conversation and the nonce of an object.
 type Key = (ConversationId, u64);
@@ -36,6 +38,7 @@ pub(crate) struct Cache {
     source: Arc<dyn Source>,
     patience: Duration,
     state: Mutex<State>,
+    logged_at: Mutex<Option<Instant>>,
     turns: FairSemaphore<ZoneId, ConversationId>,
     tasks: Tasks,
 }
@@ -58,12 +61,26 @@ impl Cache {
             source,
             patience,
             state: Mutex::new(state),
+            logged_at: Mutex::default(),
             turns: FairSemaphore::new(RUNNING_MAX),
             tasks: Tasks::new("services"),
         }
     }
 
     pub(crate) async fn get(self: &Arc<Self>, object: &ColdObjectRow) -> Loaded {
+        self.wait_for(object).await.inspect_err(|error| self.log(error))
+    }
+
+    /// Logs an error, because `hearth up` hides warnings by default.
+    fn log(&self, error: &StoreError) {
+        let mut logged_at = self.logged_at.lock();
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            tracing::error!(%error, "failed to read cold history from the compliance service");
+        }
+    }
+
+    async fn wait_for(self: &Arc<Self>, object: &ColdObjectRow) -> Loaded {
         let Load { deadline, mut result } = {
             let mut state = self.state.lock();
             if let Some(content) = state.objects.get(&key(object)) {
@@ -95,7 +112,7 @@ impl Cache {
         self.tasks.spawn("cold object", async move {
             let loaded = cache.load(&object, deadline).await;
             if let Err(error) = &loaded {
-                tracing::warn!(%error, "failed to read cold history from the compliance service");
+                cache.log(error);
                 metrics::counter!("hearth_cold_history_failures_total").increment(1);
             }
             cache.finish(&object, &loaded);

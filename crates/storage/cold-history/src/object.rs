@@ -60,6 +60,18 @@ pub fn key(object: &ColdObjectRow) -> String {
     format!("{}/{}/rows", directory(object.conversation), name(object))
 }
 
+/// Returns whether a file may be an object of the zone, although its path is not a [`key`].
+#[must_use]
+pub fn is_stray(zone: ZoneId, path: &str) -> bool {
+    let Some((parent, name)) = path.strip_suffix("/rows").and_then(|it| it.rsplit_once('/')) else {
+        return false;
+    };
+    let id = path.rsplit('/').find_map(|part| part.parse::<ConversationId>().ok());
+    id.is_none_or(|id| {
+        id.shard.zone == zone && (parent != directory(id) || revision_of(name).is_none())
+    })
+}
+
 /// Returns the [hash](ColdObjectRow::sha256) of an object.
 #[must_use]
 pub fn sha256(bytes: &[u8]) -> [u8; 32] {

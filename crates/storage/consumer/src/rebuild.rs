@@ -137,14 +137,17 @@ impl Rebuild {
 
     /// Finds the version at which to start reading a conversation. A moved conversation is read
     /// from its beginning. For others, it steps back page by page until a page begins before the
-    /// gap.
+    /// gap. The messages before the gap are not read, because they may be in cold history.
     async fn begin(&self, candidate: ConversationRef) -> Result<Reading, StoreError> {
         let (conversation, head_ver) = (candidate.head.conversation, candidate.head.head_ver);
         let mut ver = if candidate.moved { 0 } else { head_ver };
         while ver > 0 {
-            ver = ver.saturating_sub(CHANGES_PER_READ as u64);
-            let first = self.store.placed_changes(conversation, ver, 1).await?;
-            if first.first().is_some_and(|(at, _)| self.gap.is_before(*at)) {
+            let count = ver.min(CHANGES_PER_READ as u64);
+            ver -= count;
+            let page = self.store.change_entries(conversation, ver, count as usize).await?;
+            let earlier = page.iter().take_while(|entry| self.gap.is_before(entry.at)).count();
+            if earlier > 0 {
+                ver += earlier as u64;
                 break;
             }
         }

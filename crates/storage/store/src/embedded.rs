@@ -270,6 +270,7 @@ impl Embedded {
 
     /// Makes a zone of [`OpenReport::unsettled`] usable, and returns what is left of it. `store` is
     /// a handle of one of its regions, with its keys. `shards` must include all of its shards.
+    /// `cold_losses` has the conversations for which [`SettleError::ColdUnavailable`] is waived.
     ///
     /// # Errors
     /// After an error or a crash, the next startup reports the zone as unsettled again.
@@ -278,6 +279,7 @@ impl Embedded {
         zone: ZoneId,
         store: Arc<dyn Store>,
         shards: &[ShardId],
+        cold_losses: &[wire::ConversationId],
     ) -> Result<Settlement, SettleError> {
         let regions = Arc::clone(self.shared.zones.get(&zone).ok_or(StoreError::Closed)?);
         let engine = self.shared.replica(regions[0]).and_then(|it| it.engine().ok());
@@ -289,6 +291,7 @@ impl Embedded {
             regions: &regions,
             store,
             conversations,
+            cold_losses,
             bulk: self.bulk(regions[0], zone),
         };
         let highest = self.unsettled.get(&zone).copied().unwrap_or_default();

@@ -38,6 +38,17 @@ async fn replay(mesh: &Mesh, count: usize) -> String {
     group
 }
 
+/// After a restart, the push service reads the messages of its last grace period again. On a fast
+/// machine, those reach back into the buckets that move.
+async fn until_pushed(mesh: &Mesh) {
+    let has_caught_up = || async {
+        let mut lags = http::series(&mesh.admin(EU)).await;
+        lags.retain(|name, _| name.starts_with(r#"hearth_consumer_lag_frames{consumer="push","#));
+        (!lags.is_empty() && lags.values().all(|frames| *frames < 1.0)).then_some(())
+    };
+    eventually("the push service to catch up", has_caught_up).await;
+}
+
 fn bytes(files: impl IntoIterator<Item = PathBuf>) -> usize {
     files.into_iter().map(|file| file.metadata().unwrap().len() as usize).sum()
 }
@@ -65,6 +76,7 @@ async fn a_cold_message_takes_a_quarter_of_its_bytes_and_a_page_two_reads() {
     let (world, moved) = (load_world("one-region"), BUCKETS * 2_048);
     let mut mesh = Mesh::in_world(&world);
     let group = replay(&mesh, moved + 200).await;
+    until_pushed(&mesh).await;
     let before = table_bytes(&mut mesh).await;
     fs::write(mesh.dir().join("world.toml"), with_cold_history(&world)).unwrap();
     mesh.start();

@@ -1,5 +1,7 @@
 //! Objects that are unavailable or lost.
 
+use hearth_stories::doctor::failed_checks;
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,20 +42,62 @@ async fn replies_recent_changes_and_the_inbox_need_no_object() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cold-history"]
+async fn a_stray_copy_and_a_missing_folder_are_named() {
+    let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
+    let (chat, olga) = (Chat::in_mesh(&mesh, "region").await, officer(&mesh));
+    let (history, purge) = (folder(&mesh, EU), ["admin", "purge", "--zone", "eu"]);
+    mesh.purge("eu");
+    replace(&history.join("z1"), &history.join("old"));
+    let erasure = chat.hide(&olga).await;
+    assert_fails(mesh.command(&purge), "history/old/").await;
+    assert_eq!(hearth_stories::erasure::show(&olga, &erasure).await["state"], "hidden");
+    fs::remove_dir_all(history.join("old")).unwrap();
+    mesh.purge("eu");
+    until_state(&olga, &erasure, "purged").await;
+
+    mesh.stop();
+    fs::remove_dir_all(&history).unwrap();
+    let log = tempfile::NamedTempFile::new().unwrap();
+    mesh.start_logging_to(log.path());
+    officer(&mesh).send(&chat.id, "the shard is served").await;
+    let once = officer(&mesh).retrying(Retry::Never);
+    for _ in 0..20 {
+        let code = once.code("GET", &chat.path("messages?after=0"), Value::Null).await;
+        assert_eq!(code, "home_unavailable");
+    }
+    for reason in ["services/history/z1 of eu-west is missing", "cold-history.md#failures"] {
+        assert_fails(mesh.command(&purge), reason).await;
+    }
+    let log = fs::read_to_string(log).unwrap();
+    let parts = ["ERROR", "failed to read cold history", &chat.id];
+    let entries = log.lines().filter(|line| parts.iter().all(|part| line.contains(part)));
+    assert!((1..20).contains(&entries.count()), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cold-history"]
 async fn accepting_the_loss_of_objects_unblocks_pages_erasures_and_purges() {
     let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
     let chat = Chat::in_mesh(&mesh, "region").await;
     officer(&mesh).expect_hits(KEPT, &[KEPT]).await;
     mesh.purge("eu");
+    assert_eq!(failed_checks(mesh.command(&[]), &[]), "");
     mesh.stop();
     fs::remove_dir_all(folder(&mesh, EU)).unwrap();
     mesh.start();
+    assert_eq!(failed_checks(mesh.command(&[]), &[]), "bucket");
     let olga = officer(&mesh);
     let generation = async || olga.get("/v1/search/status").await["generation"].clone();
     let with_lost_text = generation().await;
 
-    mesh.run_ok(&["admin", "purge", "--zone", "eu", "--accept-loss", &chat.id]);
+    let accept = ["admin", "purge", "--zone", "eu", "--accept-loss", &chat.id];
+    assert_fails(mesh.command(&accept), "create it as an empty folder").await;
+    fs::create_dir_all(folder(&mesh, EU).join("z1")).unwrap();
+    let output = mesh.run(&accept);
+    let notes = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && notes.contains("gave up 2048 messages"), "{notes}");
     assert_ne!(generation().await, with_lost_text);
+    assert_eq!(failed_checks(mesh.command(&[]), &[]), "");
     assert_eq!(olga.message(&chat.id, 2_048).await["deleted"], true);
     assert_eq!(olga.message(&chat.id, 2_049).await["body"], "filler");
     let page = olga.get(&chat.path("changes?after_ver=2030&limit=50")).await;

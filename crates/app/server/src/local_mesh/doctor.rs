@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use control_api::RegionState;
 use mesh::Prober;
+use store::Store;
 use topology::World;
+use topology::world::Zone;
 use wire::{NodeId, NodeRole};
 
 use super::LocalWorld;
+use super::backups::LocalData;
 use super::region::Region;
 use super::resources::Resources;
 use crate::doctor::{self, Check, Checks};
@@ -62,6 +65,9 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
             check_peers(&mut checks, resources, core)?;
         }
     }
+    for zone in &world.zones {
+        doctor::check_cold_history(&mut checks, zone, open_cold_history(resources, zone));
+    }
     if let Some(tls) = resources.tls() {
         if tls.expires_at() == 0 {
             let hint = "the server's log has the error of the last order, and SIGHUP retries it";
@@ -99,6 +105,21 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
         Ok(())
     })?;
     Ok(results)
+}
+
+/// Reads the copies of all regions, and the catalogue of the first region that responds.
+async fn open_cold_history(
+    resources: &Resources,
+    zone: &Zone,
+) -> anyhow::Result<Option<Arc<dyn Store>>> {
+    for &region in &zone.regions {
+        let store = resources.region_store(region);
+        if doctor::has_cold_history(&store, zone).await {
+            let access = Box::pin(LocalData::of_running(resources)?.ledgers(zone)).await?;
+            return Ok(Some(access.with_cold_history(store)));
+        }
+    }
+    Ok(None)
 }
 
 fn check_region(checks: &mut Checks<'_>, world: &World, region: &Region) {

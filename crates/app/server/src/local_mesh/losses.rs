@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use store::embedded::OpenReport;
 use tasks::clock::unix_ms;
 use topology::world::Zone;
-use wire::{TenantId, ZoneId};
+use wire::{ConversationId, TenantId, ZoneId};
 
 use super::backups::LocalData;
 use super::resources::{Resources, store_options};
@@ -30,11 +30,12 @@ type Losses = BTreeMap<TenantId, u64>;
 
 /// Starts a new era in each zone that has lost data, prints what is left of it, and makes the
 /// compliance service repeat the lost decisions. Must be called before any node starts.
-/// `accepted` has the arguments of `--accept-loss`.
+/// `accepted` has the arguments of `--accept-loss`, and `cold_losses` those of `--accept-cold-loss`.
 pub(super) async fn settle(
     resources: &mut Resources,
     report: &OpenReport,
     accepted: &[String],
+    cold_losses: &[ConversationId],
 ) -> anyhow::Result<()> {
     let file = resources.data_dir.join(FILE);
     let mut losses = read(&file).with_context(|| format!("cannot use {}", file.display()))?;
@@ -62,7 +63,7 @@ pub(super) async fn settle(
         regained.iter().try_for_each(fs::remove_file)?;
     }
     for zone in world.zones.iter().filter(|it| unsettled.contains(&it.id)) {
-        let recovered = Box::pin(recover(resources, zone)).await;
+        let recovered = Box::pin(recover(resources, zone, cold_losses)).await;
         recovered.with_context(|| format!("cannot recover zone {}", zone.name))?;
     }
     let copy = copies::detach(dir)?;
@@ -89,10 +90,15 @@ pub(super) async fn warn_of_unserved_history(resources: &Resources) {
     }
 }
 
-async fn recover(resources: &Resources, zone: &Zone) -> anyhow::Result<()> {
+async fn recover(
+    resources: &Resources,
+    zone: &Zone,
+    cold_losses: &[ConversationId],
+) -> anyhow::Result<()> {
     let access = Box::pin(LocalData::of_running(resources)?.ledgers(zone)).await?;
     let store = access.with_cold_history(resources.region_store(zone.regions[0]));
-    let settled = resources.store.settle(zone.id, store, &resources.world.all_shards()).await?;
+    let settled =
+        resources.store.settle(zone.id, store, &resources.world.all_shards(), cold_losses).await?;
     out::note(format_args!("zone {} has lost data: {settled}", zone.name));
     out::note(format_args!(
         "zone {}: the decisions in the ledgers are repeated, and pending erasures and retention \

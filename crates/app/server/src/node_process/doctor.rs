@@ -11,6 +11,8 @@ use http::Method;
 use mesh::Prober;
 use net::OsNet;
 use serde::Deserialize;
+use service::Egress;
+use topology::world::Zone;
 use topology::{FoundingMismatch, MeshId};
 use wire::NodeRole;
 
@@ -54,6 +56,11 @@ pub(crate) async fn run(
             egress = services.egress_client(world)?;
             let mesh_id = Box::pin(check_founding(&mut checks, config, &context)).await;
             doctor::check_services(&mut checks, world, mesh_id, &context.node, &services, &egress);
+            // Without a mesh ID, the store is empty or another check has failed.
+            for zone in world.zones_of(region).filter(|_| mesh_id.is_some()) {
+                let open = open_cold_history(config, &context, &services, &egress, zone);
+                doctor::check_cold_history(&mut checks, zone, open);
+            }
         }
         Role::Edge(config) => {
             if let Some(tls) = tls::read(&config.edge, &context)? {
@@ -150,6 +157,31 @@ async fn check_founding(
         Check::failed("store", error.context("cannot read the founding record"), STORE_HINT)
     });
     None
+}
+
+/// Reads only this region's copies, because a node has no credentials for the others.
+async fn open_cold_history(
+    config: &CoreConfig,
+    context: &NodeContext,
+    services: &Services,
+    egress: &Egress,
+    zone: &Zone,
+) -> anyhow::Result<Option<Arc<dyn ::store::Store>>> {
+    let (world, region) = (&context.world, context.node.region);
+    let mut buckets = services.buckets(world, region).into_iter();
+    let found = buckets.find(|(service, id, _)| *service == "compliance" && *id == zone.id);
+    let Some((_, _, bucket)) = found else { return Ok(None) };
+    let options = store::options(config, world, region)?;
+    let cluster = Box::pin(store::connect_once(&options, config)).await?;
+    // The `store` check reports an outdated schema.
+    let Ok(locked) = Box::pin(cluster.store()).await else { return Ok(None) };
+    if !doctor::has_cold_history(&locked, zone).await {
+        return Ok(None);
+    }
+    let kms = store::kms(config, world)?;
+    let unlocked = Box::pin(kms::unlock(locked, world, region, &kms)).await?;
+    let bucket = objects::open_bucket(bucket, egress, zone.id).map_err(anyhow::Error::msg)?;
+    Ok(Some(compliance::cold::through_storage(unlocked, zone.id, vec![bucket])))
 }
 
 async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Result<Vec<Check>> {

@@ -69,7 +69,9 @@ impl Process {
         let core = |id: &&NodeId| id.role == NodeRole::Core && **id != node.id;
         let addresses = self.shared.addresses.borrow();
         let configured = addresses.iter().map(|(id, _)| id).filter(core).count();
-        let none_up = !members.nodes.keys().any(|id| core(&id));
+        // A node that hears no peer at all takes several seconds to declare each of them dead.
+        let none_up =
+            node.mesh.active_peers().is_empty() || !members.nodes.keys().any(|id| core(&id));
         match &node.component {
             Component::Edge(_) | Component::Worker(_) => {
                 none_up.then(|| "mesh: no core is up".to_owned())

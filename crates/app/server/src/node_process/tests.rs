@@ -71,8 +71,12 @@ fn world(tenant: &str) -> String {
 }
 
 async fn wait_for_state(process: &Process, state: State) {
+    wait_until(|| process.shared.lifecycle.state() == state).await;
+}
+
+async fn wait_until(condition: impl Fn() -> bool) {
     let wait = async {
-        while process.shared.lifecycle.state() != state {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -103,6 +107,32 @@ async fn a_node_reports_why_it_is_not_ready() {
     process.shutdown().await;
     assert!(process.readiness().reasons.contains(&"the node is shutting down".to_owned()));
     assert!(process.undrain().unwrap_err().contains("shutting down"));
+}
+
+#[tokio::test]
+async fn an_isolated_edge_stops_being_ready_before_it_has_declared_the_cores_dead() {
+    let dir = ConfigDir::new();
+    let world = world("").replace("cores = 1", "cores = 2");
+    dir.write("world.toml", &world);
+    let mut nodes = EDGE.to_owned();
+    let cores = [1, 2].map(|n| {
+        let id = format!("r1/core/{n}").parse().unwrap();
+        let (identity, bind) = (dir.ca.issue(&id).unwrap(), ([127, 0, 0, 1], 0).into());
+        let core =
+            mesh::Mesh::start(MeshOptions::new(id, identity, bind, Arc::new(OsNet))).unwrap();
+        nodes +=
+            &format!("[[node]]\nid = \"eu-west/core/{n}\"\nmesh = \"{}\"\n", core.local_addr());
+        core
+    });
+    dir.write("nodes.toml", &nodes);
+    let process = dir.started().await;
+    let node = process.shared.node.get().unwrap();
+    wait_until(|| node.peers_up() == 2 && process.readiness().ready).await;
+    cores.iter().for_each(mesh::Mesh::crash);
+    wait_until(|| !process.readiness().ready).await;
+    assert_eq!(process.readiness().reasons[0], "mesh: no core is up");
+    assert!(node.peers_up() > 0);
+    process.shutdown().await;
 }
 
 #[tokio::test]

@@ -139,15 +139,17 @@ fn zone_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
     let days = if days >= 1.0 { format!(" {days}") } else { String::new() };
     let backup_remedy =
         format!("store less (--history-days{days}) or back up faster (--backup-rate {rate})");
-    let founding_shards = options.founding_shards * f64::from(options.regions);
+    let direct = options.peak_per_s() * options.direct;
+    let direct_per_shard = f64::from(options.regions) * SHARD_MESSAGES_PER_S * options.utilisation;
+    let shards = (direct / direct_per_shard).ceil().min(SHARDS_MAX);
     let mut limits = vec![
         limit("messages in a weekly full backup", stored, stored_max).with_remedy(&backup_remedy),
         limit(
             &format!("direct messages/s on {} founding shards", options.founding_shards),
-            options.peak_per_s() * options.direct,
-            founding_shards * SHARD_MESSAGES_PER_S * options.utilisation,
+            direct,
+            options.founding_shards * direct_per_shard,
         )
-        .with_remedy("found the zone with more shards (--founding-shards)"),
+        .with_remedy(&format!("found the zone with more shards (--founding-shards {shards})")),
         limit("shards per home region", estimate(options, costs).shards, SHARDS_MAX),
     ];
     if !options.no_retention {
@@ -179,7 +181,10 @@ fn mesh_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
         limit("core nodes per region", needs.cores, CORES_MAX)
             .with_remedy("use larger nodes (--node-cpus)"),
         limit("nodes", (needs.edges + needs.cores) * regions, mesh::NODES_MAX as f64),
-        Limit { basis: Basis::Measured, ..limit("tenants", options.tenants, TENANTS_TESTED) },
+        Limit { basis: Basis::Measured, ..limit("tenants", options.tenants, TENANTS_TESTED) }
+            .with_remedy(
+                "test your number of tenants: a mesh accepts more than have been measured",
+            ),
     ]
 }
 

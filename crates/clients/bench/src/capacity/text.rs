@@ -48,6 +48,8 @@ fn verdict(fit: &Fit, options: &Options) -> String {
              Users of different tenants cannot message each other.",
             number(options.tenants)
         ));
+    } else {
+        lines.push("A tenant cannot span zones, so the largest one must fit in one zone.".into());
     }
     let remedies: Vec<_> = fit.limits.iter().filter_map(|it| it.remedy.as_deref()).collect();
     if !remedies.is_empty() {

@@ -21,7 +21,7 @@
 //! to its clients ([`delivery`]), changes to a message ([`amendments`]), [`scrubbing`],
 //! [`restoring`] a backup, the commits and key packages of [`mls`], the [`preload`] of
 //! deduplication state, table [`splits`], and the embedded store's [`repair`] and [`heartbeats`].
-//! [`unread_root`] covers replies while cold history is unavailable.
+//! [`unread_root`] and [`outline`] cover replies and replays while cold history is unavailable.
 //!
 //! The default bounds take seconds to search. Set `HEARTH_MODEL=full` for larger ones. Every
 //! search prints the number of states that it visited.
@@ -35,6 +35,7 @@ mod heartbeats;
 mod lease;
 mod mls;
 mod moving;
+mod outline;
 mod preload;
 mod regions;
 mod repair;

@@ -49,7 +49,7 @@ enum Action {
     FinishPreload,
 }
 
-type Rows = BTreeMap<RowId, StampedRow>;
+pub(crate) type Rows = BTreeMap<RowId, StampedRow>;
 
 #[derive(Clone)]
 struct State {
@@ -77,22 +77,28 @@ pub(crate) fn ann() -> Actor {
     }
 }
 
+/// Returns the context of the last term in `starts`, or of the first term if there is none.
+pub(crate) fn context<'a>(owner: &Conversation, starts: &'a Starts) -> DecisionContext<'a> {
+    DecisionContext {
+        now_ms: 1,
+        shard: owner.id().shard,
+        epoch: starts.last().map_or(Epoch(1), |(epoch, _)| epoch),
+        starts,
+        edit_window_ms: None,
+        custom_reactions: &[],
+        has_forks: false,
+        era: wire::Era(0),
+    }
+}
+
 /// Decides and applies a command. Also returns the frame with its changes.
 pub(crate) fn execute(
     owner: &mut Conversation,
     command: Command,
     stored: Option<DedupeEntry>,
 ) -> (Decision, LogFrame) {
-    let context = DecisionContext {
-        now_ms: 1,
-        shard: owner.id().shard,
-        epoch: Epoch(1),
-        starts: &Starts::default(),
-        edit_window_ms: None,
-        custom_reactions: &[],
-        has_forks: false,
-        era: wire::Era(0),
-    };
+    let starts = Starts::default();
+    let context = context(owner, &starts);
     let decision = owner.decide(context, &ann(), command, stored.as_ref());
     let (epoch, slot) = (context.epoch, Slot(owner.head_ver()));
     let mut frame = LogFrame { epoch, slot, ts_ms: 1, changes: vec![], receipts: vec![] };
@@ -116,7 +122,7 @@ fn command(name: &str) -> Command {
     UserCommand::Amend { client_msg_id, seq: 1, amendment }.into()
 }
 
-fn read<T: Projection>(rows: &Rows) -> Vec<T::Read> {
+pub(crate) fn read<T: Projection>(rows: &Rows) -> Vec<T::Read> {
     rows.values().filter_map(StampedRow::read::<T>).collect()
 }
 

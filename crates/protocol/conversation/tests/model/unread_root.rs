@@ -4,13 +4,13 @@
 
 use std::hash::{Hash, Hasher};
 
-use hearth_conversation::moving::DecisionContext;
 use hearth_conversation::sequencer::{Conversation, Decision, LoadedMessage, RequiredMessage};
 use hearth_conversation::shard::Starts;
 use wire::change::{Change, Event};
-use wire::command::{Actor, Amendment, Command, Draft, UserCommand};
-use wire::{ConversationId, Epoch, Position};
+use wire::command::{Amendment, Command, Draft, UserCommand};
+use wire::{ConversationId, Position};
 
+use crate::preload::{ann, context};
 use crate::search::{Model, Step, search};
 
 /// Message 1 is a root, and message 2 is a reply to it.
@@ -66,22 +66,8 @@ impl Hash for State {
     }
 }
 
-fn ann() -> Actor {
-    Actor { tenant: "demo".parse().unwrap(), user: "ann".parse().unwrap(), device: None }
-}
-
 fn decide(owner: &Conversation, command: Command) -> Decision {
-    let context = DecisionContext {
-        now_ms: 1,
-        shard: owner.id().shard,
-        epoch: Epoch(1),
-        starts: &Starts::default(),
-        edit_window_ms: None,
-        custom_reactions: &[],
-        has_forks: false,
-        era: wire::Era(0),
-    };
-    owner.decide(context, &ann(), command, None)
+    owner.decide(context(owner, &Starts::default()), &ann(), command, None)
 }
 
 fn read(log: &[Change], needed: &RequiredMessage) -> LoadedMessage {

@@ -52,6 +52,7 @@ pub(super) struct Report {
     pub(super) hold_repair_error: Option<String>,
     pub(super) cold_history_error: Option<String>,
     archived_rows: Option<u64>,
+    pub(super) lost_messages: Option<u64>,
     purged: Vec<String>,
     pub(super) waiting_for: Vec<String>,
     pub(super) commands: Vec<String>,
@@ -185,11 +186,14 @@ impl<'a> Run<'a> {
             // Retries cannot bring back an object that no region has.
             match cold.repair(chats, self.shared.context.node.region).await {
                 Ok(()) => self.step(STEP, || cold.refresh(chats)).await,
-                Err(_) => self.fail(STEP, error.message),
+                Err(_) => self.fail("rewriting objects", error.message),
             }
         }
         // This waits for unfinished writes, so it precedes those that contain no hidden data.
         self.in_all_regions("purge.cold", self.retries()).await;
+        // The regions have just responded, and only the operator can remove a stray copy.
+        self.in_all_regions("purge.strays", Retries { within: DEGRADED_TIMEOUT, ..self.retries() })
+            .await;
         let mut outcome = Ok(());
         for &region in &zone.regions {
             outcome = outcome.and(cold.repair(chats, region).await);
@@ -354,6 +358,7 @@ impl<'a> Run<'a> {
             commands,
             problems,
             hold_repair_error: None,
+            lost_messages: None,
             cold_history_error: self.cold_history_error,
             archived_rows: self.archived_rows,
         }

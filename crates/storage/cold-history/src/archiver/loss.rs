@@ -1,6 +1,8 @@
 //! Replaces the objects that every region has lost, because readers of changes stop at a missing
 //! message. The placeholders have the lowest stamp, so every real row hides them.
 
+use std::sync::atomic::Ordering;
+
 use boxed_async::boxed_async;
 use conversation::moving::Location;
 use conversation::projection::{ChangeContent, ColdObjectRow, MessageRow, Partition};
@@ -26,12 +28,23 @@ impl Archiver {
             }
             let first = Partition::first_of_bucket(object.first);
             let bucket = Bucket { archiver: self, chat, first };
-            if !bucket.replace(&[object], self.placeholders(&object).await?).await? {
+            let placeholders = self.placeholders(&object).await?;
+            let live = self.replicas.live_rows(chat.id, first).await?;
+            let lost =
+                placeholders.range(chat.first_seq..).filter(|it| !live.contains_key(it.0)).count();
+            if !bucket.replace(&[object], placeholders).await? {
                 return Err(ArchiveError::Conflict(chat.id));
             }
-            tracing::warn!(key = object::key(&object), "accepted the loss of cold history");
+            self.lost_messages.fetch_add(lost as u64, Ordering::Relaxed);
+            tracing::warn!(key = object::key(&object), lost, "accepted the loss of cold history");
         }
         Ok(())
+    }
+
+    /// Returns the number of messages that this archiver has given up.
+    #[must_use]
+    pub fn lost_messages(&self) -> u64 {
+        self.lost_messages.load(Ordering::Relaxed)
     }
 
     async fn has_copy(&self, object: &ColdObjectRow) -> Result<bool, ArchiveError> {

@@ -6,7 +6,9 @@ use super::*;
 async fn an_accepted_loss_leaves_no_gap_and_keeps_every_remaining_message() {
     let zone = edited(true).await;
     zone.storage.objects.lock().clear();
-    zone.archiver().accept_loss(&CHAT).await.unwrap();
+    let archiver = zone.archiver();
+    archiver.accept_loss(&CHAT).await.unwrap();
+    assert_eq!(archiver.lost_messages(), 3, "the edited message remains");
     zone.purge(&CHAT).await.unwrap();
     zone.archiver().repair(ID, SHARD.home).await.unwrap();
     let changes = zone.reader(SHARD.home).changes(ID, 0, 9).await.unwrap();
@@ -20,6 +22,19 @@ async fn an_accepted_loss_leaves_no_gap_and_keeps_every_remaining_message() {
             assert_eq!((message.seq, found.ver, found.epoch), (sent.ver, sent.ver, sent.epoch));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_object_is_kept_until_a_region_has_its_successor() {
+    let zone = edited(true).await;
+    let older = zone.storage.objects.lock().clone();
+    zone.purge(&CHAT).await.unwrap();
+    let mut newer = std::mem::replace(&mut *zone.storage.objects.lock(), older);
+    assert!(matches!(zone.sweep().await, Err(ArchiveError::LastCopies(_))));
+    zone.storage.objects.lock().extend(newer.pop_last());
+    zone.sweep().await.unwrap();
+    assert!(!zone.storage.contains("<2>"));
+    zone.assert_complete().await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -116,8 +116,9 @@ impl Engine {
             .max_journaling_size(JOURNAL_BYTES)
             .manual_journal_persist(true)
             // fjall's first worker only flushes. It spins on a compaction request until another
-            // worker is free, so with two workers it would occupy a core during every compaction.
-            .worker_threads(3)
+            // worker is free, so there must be more workers than concurrent compactions. A replica
+            // of a few gigabytes compacts several levels at once.
+            .worker_threads(6)
             .open()?;
         let table = |table: Table| db.keyspace(table.name(), || options(table, sizes));
         let tables = [

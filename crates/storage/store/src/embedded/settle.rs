@@ -47,6 +47,14 @@ pub enum SettleError {
     /// No unused range of epochs is left.
     #[error("all {} eras are used", Era::MAX.0)]
     NoEra,
+    /// These conversations have lost changes that only an unreadable object can restore.
+    #[error(
+        "some old messages can be recovered only from objects of cold history that cannot be \
+         read. Fix: restore the compliance storage and repeat the command; or, if the objects are \
+         lost, add `--accept-cold-loss {}`, which gives up those messages permanently",
+        .0.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+    )]
+    ColdUnavailable(Vec<ConversationId>),
 }
 
 /// A zone whose replicas are all open and equal.
@@ -56,6 +64,8 @@ pub(super) struct LossyZone<'a> {
     pub(super) store: Arc<dyn Store>,
     pub(super) bulk: Arc<dyn Bulk>,
     pub(super) conversations: BTreeMap<ConversationId, heads::LastRows>,
+    /// The conversations whose unreadable cold messages may be given up.
+    pub(super) cold_losses: &'a [ConversationId],
 }
 
 impl LossyZone<'_> {
@@ -71,12 +81,18 @@ impl LossyZone<'_> {
             self.project(shard, &mut log).await?;
             logs.insert(shard, log);
         }
+        let mut blocked = Vec::new();
+        for (&id, last) in &self.conversations {
+            self.mend_head(id, *last).await?;
+            blocked.extend(self.needs_unreadable_object(id).await?.then_some(id));
+        }
+        // This precedes the new era, so that refused starts do not use up the eras.
+        if !blocked.is_empty() {
+            return Err(SettleError::ColdUnavailable(blocked));
+        }
         let highest = logs.values().map(|log| log.lease.epoch).fold(highest, Ord::max);
         let mut settlement =
             Settlement { era: self.start_era(highest).await?, ..Settlement::default() };
-        for (&id, last) in &self.conversations {
-            self.mend_head(id, *last).await?;
-        }
         self.mend_conversations(&mut logs, &mut settlement).await?;
         for (shard, log) in logs {
             self.release(shard, log).await?;

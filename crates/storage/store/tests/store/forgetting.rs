@@ -135,7 +135,7 @@ async fn every_accepted_loss_starts_a_higher_era_even_if_the_start_is_interrupte
         let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
         assert_eq!(report.unsettled, [ZoneId(1)]);
         let store = embedded.store(RegionId(1));
-        embedded.settle(ZoneId(1), store.clone(), &[MULTI_REGION]).await.unwrap();
+        embedded.settle(ZoneId(1), store.clone(), &[MULTI_REGION], &[]).await.unwrap();
         assert_eq!(hearth_store::restore::last(&*store, ZoneId(1)).await.unwrap().era, era);
         store.write_fence(MULTI_REGION, era.floor().next()).await.unwrap();
     }
@@ -205,7 +205,7 @@ async fn an_accepted_loss_makes_erasures_read_the_buckets_that_the_index_may_lac
     let changes = (1..=2_049).map(change).collect();
     let frame = LogFrame { epoch, slot: Slot(0), ts_ms: 1, changes, receipts: Vec::new() };
     store.project(id.shard, project(&frame)).await.unwrap();
-    embedded.settle(ZoneId(1), store.clone(), &[MULTI_REGION]).await.unwrap();
+    embedded.settle(ZoneId(1), store.clone(), &[MULTI_REGION], &[]).await.unwrap();
     let mut buckets = Vec::new();
     for query in contribution_queries(id, &"anyone".parse().unwrap(), 1..=2_049).flatten() {
         let rows = store.raw_rows(&query).await.unwrap();

@@ -9,6 +9,9 @@ use control_api::client::AdminEndpoint;
 use control_api::discovery::DataDir;
 use control_api::out;
 
+const COLD_HISTORY_HINT: &str =
+    "cold history needs attention: see docs/guides/cold-history.md#failures";
+
 /// Remove deleted and erased data from all files of a zone now, and attest its erasures. With
 /// --admin, use any core in the zone
 #[derive(Args, Debug)]
@@ -69,24 +72,31 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
         if !status.purged.is_empty() {
             out::line(format_args!("zone {zone}: purged in {}", status.purged.join(", ")))?;
         }
+        if let Some(count) = status.lost_messages {
+            out::note(format_args!("zone {zone}: gave up {count} messages"));
+        }
         if let Some(rows) = status.archived_rows {
             out::note(format_args!("zone {zone}: moved {rows} rows to cold history"));
         }
         status.commands.iter().try_for_each(out::line)?;
     }
+    ensure_finished(status)
+}
+
+fn ensure_finished(status: PurgeStatus) -> anyhow::Result<()> {
     ensure!(
         status.commands.is_empty(),
         "the database still has to be compacted: run the commands, then repeat this one with --compacted"
     );
+    let hint =
+        status.cold_history_error.as_ref().map(|_| format!(". The zone's {COLD_HISTORY_HINT}"));
     ensure!(
         status.waiting_for.is_empty(),
-        "the purge is waiting for {}, and hidden data may remain in any region until you repeat it",
-        status.waiting_for.join(", ")
+        "the purge is waiting for {}, and hidden data may remain in any region until you repeat it{}",
+        status.waiting_for.join(", "),
+        hint.unwrap_or_default()
     );
-    ensure!(
-        status.cold_history_error.is_none(),
-        "the zone is purged, but its cold history needs attention: see docs/guides/cold-history.md"
-    );
+    ensure!(status.cold_history_error.is_none(), "the zone is purged, but its {COLD_HISTORY_HINT}");
     if let Some(error) = status.hold_repair_error {
         anyhow::bail!("the zone is purged, but its legal holds could not be repaired: {error}");
     }

@@ -10,7 +10,7 @@ use conversation::projection::{
 use wire::change::{Change, Event, Recorded, Scrubbed};
 use wire::{ConversationId, Durability, Position, ShardId, Slot};
 
-use super::{LossyZone, PAGE_ROWS, Settlement, ShardLog};
+use super::{LossyZone, PAGE_ROWS, SettleError, Settlement, ShardLog};
 use crate::contract::StoreError;
 
 impl LossyZone<'_> {
@@ -18,7 +18,7 @@ impl LossyZone<'_> {
         &self,
         logs: &mut BTreeMap<ShardId, ShardLog>,
         settlement: &mut Settlement,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), SettleError> {
         for durability in [Durability::Region, Durability::MultiRegion] {
             let like = ShardId { zone: self.zone, home: self.regions[0], durability, n: 0 };
             let mut after = None;
@@ -36,12 +36,45 @@ impl LossyZone<'_> {
         Ok(())
     }
 
+    /// Returns whether mending a conversation now would give up cold messages without consent.
+    pub(super) async fn needs_unreadable_object(
+        &self,
+        id: ConversationId,
+    ) -> Result<bool, StoreError> {
+        let rows = self.store.conversation(id).await?.unwrap_or_default();
+        let Some(head) = rows.head.filter(|_| rows.closed.is_none()) else { return Ok(false) };
+        let Some(referenced) = self.referenced_seqs(&head).await? else { return Ok(false) };
+        let head_seq = rows.last_message.as_ref().map_or(0, |last| last.seq);
+        let messages = Messages::read(self, id, self.store.first_seq(id).await?, head_seq).await?;
+        Ok(!messages.cold.is_subset(&referenced))
+    }
+
+    /// Returns the seqs of the messages that still have their change. Returns `None` if no change
+    /// is lost, or if the operator has given up the other cold messages.
+    async fn referenced_seqs(&self, head: &HeadRow) -> Result<Option<BTreeSet<u64>>, StoreError> {
+        if self.cold_losses.contains(&head.conversation) {
+            return Ok(None);
+        }
+        let (mut seqs, mut ver, mut has_gap) = (BTreeSet::new(), 0, false);
+        while ver < head.head_ver {
+            let page = self.store.change_entries(head.conversation, ver, PAGE_ROWS).await?;
+            has_gap |= page.is_empty();
+            ver += page.len().max(1) as u64;
+            for entry in page {
+                if let ChangeContent::Message(seq) = entry.content {
+                    seqs.insert(seq);
+                }
+            }
+        }
+        Ok(has_gap.then_some(seqs))
+    }
+
     async fn mend(
         &self,
         id: ConversationId,
         log: Option<&mut ShardLog>,
         settlement: &mut Settlement,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), SettleError> {
         let rows = self.store.conversation(id).await?.unwrap_or_default();
         let Some(head) = rows.head.filter(|_| rows.closed.is_none()) else { return Ok(()) };
         // The positions of a conversation that has moved are from several logs.
@@ -49,6 +82,12 @@ impl LossyZone<'_> {
         let first_seq = self.store.first_seq(id).await?;
         let head_seq = rows.last_message.as_ref().map_or(0, |last| last.seq);
         let messages = Messages::read(self, id, first_seq, head_seq).await?;
+        // The storage may have failed since the first check.
+        if !messages.cold.is_empty()
+            && self.referenced_seqs(&head).await?.is_some_and(|it| !messages.cold.is_subset(&it))
+        {
+            return Err(SettleError::ColdUnavailable(vec![id]));
+        }
         let (mut unreferenced, mut first_gap) = (messages.cold.clone(), None);
 
         // This stamp wins against all earlier eras, and loses against every term of the new one.
