@@ -72,6 +72,10 @@ async fn rows_move_from_cassandra_to_a_bucket_whose_outage_fails_only_old_messag
     purge().await;
     markers::assert_present(&s3.bucket_dir(""), &HIDDEN);
     assert_eq!(chat.pages(&olga).await, before);
+    let mut doctor = deployment.command(0);
+    doctor.args(["doctor", "--json", "--config"]).arg(deployment.nodes[0].config());
+    let checks = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
+    assert!(checks.contains("objects are readable"), "{checks}");
     let mut export = deployment.command(0);
     export
         .args(["export", "file", "out", "--zone", "global", "--config"])

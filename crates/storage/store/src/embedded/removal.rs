@@ -25,6 +25,11 @@ const ROWS_PER_ROUND: usize = 4 * 1024;
 impl Shared {
     /// Runs one round of deletions on every replica.
     pub(super) fn remove_trimmed(&self) {
+        // A purge leaves trimmed rows out of its copy. It would still replay their deletions, and
+        // the next purge would take that of a void frame as a reason to copy the replica again.
+        if self.maintenance.is_locked() {
+            return;
+        }
         for replica in self.replicas() {
             if let Err(error) = remove_trimmed(replica) {
                 tracing::debug!(
