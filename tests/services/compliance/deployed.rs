@@ -83,6 +83,7 @@ async fn erase_and_remove_tenant(deployment: &Deployment, dirs: &[PathBuf]) {
     assert!(is_done, "{report}");
 
     let world = std::fs::read_to_string(deployment.dir().join("world.toml")).unwrap();
+    let world = world.replace(&hearth_stories::app::issuer("demo"), "");
     deployment.set_world(&world.replace("name = \"demo\"", "name = \"successor\""));
     core.kill();
     deployment.restart_all();
