@@ -344,10 +344,16 @@ impl PeerTable {
     }
 
     /// Returns whether the link to `node` shows that it is at worst slow: the link is healthy in
-    /// both directions, or has repeatedly recovered.
+    /// both directions, or has repeatedly recovered. If another peer reaches `node`, a one-way link
+    /// suffices, because the lost packets are then this node's fault.
     pub(crate) fn is_presumed_alive(&self, node: &NodeId) -> bool {
-        let works = |peer: &Peer| peer.is_healthy() && peer.one_way_since.is_none();
-        self.grace_factor(node) > 1 || self.peers.lock().get(node).is_some_and(works)
+        if self.grace_factor(node) > 1 {
+            return true;
+        }
+        let peers = self.peers.lock();
+        peers.get(node).is_some_and(|peer| {
+            peer.is_healthy() && (peer.one_way_since.is_none() || is_reported(&peers, node))
+        })
     }
 
     /// Returns the peer incarnations whose link is silent, lost or one-way for `one_way_max`, and
@@ -367,10 +373,7 @@ impl PeerTable {
         if silent.is_empty() || (peers.len() > 1 && !peers.values().any(works)) {
             return Vec::new();
         }
-        let reporters = || peers.values().filter(|peer| peer.is_healthy() && peer.has_reported());
-        let unreachable = silent
-            .into_iter()
-            .filter(|(node, _)| !reporters().any(|peer| peer.reported.contains_key(*node)));
+        let unreachable = silent.into_iter().filter(|(node, _)| !is_reported(&peers, node));
         unreachable.map(|(node, incarnation)| (node.clone(), incarnation)).collect()
     }
 
@@ -429,6 +432,12 @@ impl Peer {
             self.static_addr.or(learned)
         }
     }
+}
+
+/// Returns whether a peer with a healthy link has recently reported its own link to `node`.
+fn is_reported(peers: &BTreeMap<NodeId, Peer>, node: &NodeId) -> bool {
+    let mut reporters = peers.values().filter(|peer| peer.is_healthy() && peer.has_reported());
+    reporters.any(|peer| peer.reported.contains_key(node))
 }
 
 /// The properties that decide between two links to the same peer. Both ends must reach the same

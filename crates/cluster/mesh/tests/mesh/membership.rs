@@ -200,6 +200,29 @@ async fn a_node_that_keeps_stalling_gets_more_time_until_it_has_recovered() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_whose_packets_are_lost_does_not_declare_its_peers_down() {
+    let rig = Rig::new();
+    let nodes = rig.start_all(&["r1/core/1", "r1/core/2", "r2/core/1"]).await;
+    // The cut spares the packets to the node.
+    let _moved = rig.conditions.register(nodes[2].local_addr(), 4);
+    let mut view = nodes[2].membership();
+    let peer_lost = view.wait_for(|view| view.nodes.len() < nodes.len());
+    let outages = async {
+        // Each outlasts a failed probe and its suspicion, but not the idle timeout of a link.
+        for pause_ms in (3_000..4_000).step_by(25) {
+            rig.conditions.cut(1, 2);
+            tokio::time::sleep(Duration::from_millis(2_200)).await;
+            rig.conditions.heal(1, 2);
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+    };
+    tokio::select! {
+        view = peer_lost => panic!("a peer was declared down: {:?}", *view.unwrap()),
+        () = outages => {}
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_sends_but_no_longer_receives_is_declared_down_before_its_links_time_out() {
     let all = ["r1/core/1", "r2/core/1", "r3/core/1"];
     let rig = Rig::new();
