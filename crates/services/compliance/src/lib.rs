@@ -44,6 +44,7 @@ pub use crate::erasure::{parse_time, stored_lists};
 pub use crate::erasure_queue::is_tenant_erased;
 use crate::jobs::{Job, Scheduler};
 pub use crate::verify::{VerifyError, verify};
+pub use crate::zone_scan::stored_conversations;
 
 pub use archive::AREAS;
 

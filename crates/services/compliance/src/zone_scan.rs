@@ -1,5 +1,6 @@
 //! Lists the conversations of a zone, including idle ones that no owner has in memory.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
@@ -8,6 +9,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use service::ServiceContext;
 use store::{Store, StoreError};
 use tasks::Backoff;
+use topology::World;
 use wire::command::Refusal;
 use wire::{ConversationId, ConversationKind, Durability, ErrorCode, ShardId, ZoneId};
 
@@ -19,11 +21,20 @@ pub(crate) fn conversations(
     context: &ServiceContext,
     zone: ZoneId,
 ) -> BoxStream<'static, Result<ConversationId, Refusal>> {
-    let shards = context.world.all_shards();
+    stored_conversations(&context.store, &context.world, zone)
+}
+
+/// Streams the ids of all conversations of a zone in `store`, in no particular order.
+pub fn stored_conversations(
+    store: &Arc<dyn Store>,
+    world: &World,
+    zone: ZoneId,
+) -> BoxStream<'static, Result<ConversationId, Refusal>> {
+    let shards = world.all_shards();
     let mut scans = Vec::new();
     for durability in [Durability::MultiRegion, Durability::Region] {
         let like = shards.iter().find(|it| it.zone == zone && it.durability == durability);
-        scans.extend(like.map(|like| scan(context, *like)));
+        scans.extend(like.map(|like| scan(store.clone(), *like)));
     }
     stream::select_all(scans).boxed()
 }
@@ -51,10 +62,10 @@ pub(crate) async fn complete_table_index(
 }
 
 fn scan(
-    context: &ServiceContext,
+    store: Arc<dyn Store>,
     like: ShardId,
 ) -> BoxStream<'static, Result<ConversationId, Refusal>> {
-    let pages = stream::try_unfold(Some((context.store.clone(), None)), move |state| async move {
+    let pages = stream::try_unfold(Some((store, None)), move |state| async move {
         let Some((store, after)) = state else { return Ok::<_, Refusal>(None) };
         let (ids, next) = read_page(&*store, like, after).await.map_err(unreadable)?;
         Ok(Some((stream::iter(ids).map(Ok::<_, Refusal>), next.map(|next| (store, Some(next))))))

@@ -1,14 +1,16 @@
 //! Reads the objects of cold history for a limited time. Only a purge verifies every copy.
 
 use std::cell::Cell;
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::anyhow;
 use cold_history::catalogue;
-use futures_util::{TryStreamExt as _, stream};
-use store::{Store, StoreError};
+use futures_util::TryStreamExt as _;
+use store::Store;
+use topology::World;
 use topology::world::Zone;
-use wire::{Durability, ShardId};
 
 use super::{Check, Checks};
 
@@ -17,6 +19,8 @@ const READING_TIME_MAX: Duration = Duration::from_secs(10);
 const CONCURRENT_CHATS_MAX: usize = 8;
 const HINT: &str = "repair the storage and run `hearth admin purge`, which names all lost \
                     objects; see docs/guides/cold-history.md";
+const TIMEOUT_HINT: &str = "if the store and the bucket respond, the zone may be too large for this \
+                            check: `hearth admin purge` verifies every copy";
 
 /// Returns whether a zone is known to have objects. The `store` check reports a failing store.
 pub(crate) async fn has_cold_history(store: &Arc<dyn Store>, zone: &Zone) -> bool {
@@ -26,6 +30,7 @@ pub(crate) async fn has_cold_history(store: &Arc<dyn Store>, zone: &Zone) -> boo
 /// `open` returns a store that reads the zone's cold history, if it has any.
 pub(crate) fn check_cold_history<'a>(
     checks: &mut Checks<'a>,
+    world: &'a World,
     zone: &'a Zone,
     open: impl Future<Output = anyhow::Result<Option<Arc<dyn Store>>>> + 'a,
 ) {
@@ -34,7 +39,7 @@ pub(crate) fn check_cold_history<'a>(
         let count = Cell::new(0);
         let read = async {
             if let Some(store) = open.await? {
-                read_objects(&store.local(), zone, &count).await?;
+                read_objects(&store.local(), world, zone, &count).await?;
             }
             anyhow::Ok(())
         };
@@ -42,6 +47,12 @@ pub(crate) fn check_cold_history<'a>(
         let state = match (finished, count.get()) {
             (Some(()), 0) => return Ok(Vec::new()),
             (Some(()), count) => format!("all {count} objects are readable"),
+            (None, 0) => {
+                let detail = format!(
+                    "{subject} could not be verified: no object was read within {READING_TIME_MAX:?}"
+                );
+                return Ok(vec![Check::failed("bucket", detail, TIMEOUT_HINT)]);
+            }
             (None, count) => format!("{count} objects were read in time, and no others checked"),
         };
         Ok(vec![Check::passed("bucket", format!("{subject}: {state}"))])
@@ -51,28 +62,35 @@ pub(crate) fn check_cold_history<'a>(
 /// Counts the objects that were read, and stops at the first that is unreadable.
 async fn read_objects(
     store: &Arc<dyn Store>,
+    world: &World,
     zone: &Zone,
     count: &Cell<u64>,
-) -> Result<(), StoreError> {
+) -> anyhow::Result<()> {
     let read_chat = |id| async move {
         for object in catalogue::active(store, id).await? {
             store.messages(id, object.first, object.last).await?;
             count.set(count.get() + 1);
         }
-        Ok::<_, StoreError>(())
+        anyhow::Ok(())
     };
-    for durability in [Durability::Region, Durability::MultiRegion] {
-        let like = ShardId { zone: zone.id, home: zone.regions[0], durability, n: 0 };
-        let mut after = None;
-        loop {
-            let (ids, next) = store.zone_conversations(like, after).await?;
-            let chats = ids.into_iter().filter(|id| id.kind.is_chat()).map(Ok);
-            stream::iter(chats).try_for_each_concurrent(CONCURRENT_CHATS_MAX, read_chat).await?;
-            after = next;
-            if after.is_none() {
-                break;
-            }
-        }
+    compliance::stored_conversations(store, world, zone.id)
+        .map_err(|refusal| anyhow!(refusal.message))
+        .try_filter(|id| ready(id.kind.is_chat()))
+        .try_for_each_concurrent(CONCURRENT_CHATS_MAX, read_chat)
+        .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_check_that_reads_no_object_in_time_fails() {
+        let world = World::default_world();
+        let mut checks = Checks::default();
+        check_cold_history(&mut checks, &world, &world.zones[0], std::future::pending());
+        let failed: Vec<_> = checks.run().await.into_iter().filter(|it| !it.ok).collect();
+        assert_eq!(failed.len(), 1);
+        assert!(failed[0].detail.contains("no object was read"), "{failed:?}");
     }
-    Ok(())
 }

@@ -66,7 +66,7 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
         }
     }
     for zone in &world.zones {
-        doctor::check_cold_history(&mut checks, zone, open_cold_history(resources, zone));
+        doctor::check_cold_history(&mut checks, world, zone, open_cold_history(resources, zone));
     }
     if let Some(tls) = resources.tls() {
         if tls.expires_at() == 0 {

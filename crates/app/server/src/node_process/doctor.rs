@@ -59,7 +59,7 @@ pub(crate) async fn run(
             // Without a mesh ID, the store is empty or another check has failed.
             for zone in world.zones_of(region).filter(|_| mesh_id.is_some()) {
                 let open = open_cold_history(config, &context, &services, &egress, zone);
-                doctor::check_cold_history(&mut checks, zone, open);
+                doctor::check_cold_history(&mut checks, world, zone, open);
             }
         }
         Role::Edge(config) => {
