@@ -29,6 +29,7 @@ pub use self::storage::{through_mesh, through_storage};
 use crate::Shared;
 use crate::archive::Archive;
 use crate::backup_owner::status_shard;
+use crate::purge::check_regions;
 use crate::zone_scan::{self, unreadable};
 
 const GUIDE: &str = "docs/guides/cold-history.md#failures";
@@ -88,25 +89,37 @@ impl<'a> ColdHistory<'a> {
         self.archiver.lost_messages()
     }
 
-    /// Describes this region's folder if it is missing.
-    fn missing_folder(&self) -> Option<String> {
-        let (context, zone) = (&self.shared.context, self.zone.id);
-        let path = self.shared.archives.missing_directory(zone, &object::zone_directory(zone))?;
-        let region = context.world.region_name(context.node.region);
-        Some(format!("the folder {} of {region} is missing", path.display()))
-    }
-
     /// Fails if this region's objects may be on a disk that is not mounted.
     pub(crate) async fn check_mounted(&self) -> Result<(), Refusal> {
-        if let Some(missing) = self.missing_folder()
+        let (context, zone) = (&self.shared.context, self.zone.id);
+        let directory = object::zone_directory(zone);
+        if let Some(path) = self.shared.archives.missing_directory(zone, &directory)
             && self.exists().await?
         {
             return Err(bad_request(format!(
-                "{missing}: mount or restore it. If it is permanently lost, create it as an empty \
-                 folder and repeat the command"
+                "the folder {} of {} is missing: mount or restore it. If it is permanently lost, \
+                 create it as an empty folder and repeat the command",
+                path.display(),
+                context.world.region_name(context.node.region)
             )));
         }
         Ok(())
+    }
+
+    /// Fails if a region's missing folder may have the only copy of an object. This must precede
+    /// all writes, which create the folder and thereby allow the object's loss to be accepted.
+    #[boxed_async]
+    pub(crate) async fn check_writable(&self, chats: &[LongChat]) -> Result<(), Refusal> {
+        let Err(missing) = check_regions(self.shared, self.zone, "purge.mounted").await else {
+            return Ok(());
+        };
+        let verified = for_each(chats, |LongChat { chat, .. }| {
+            Box::pin(async move { self.archiver.verify(chat.id).await.map_err(failed) })
+        });
+        verified.await.map_err(|lost| Refusal {
+            message: format!("{}; {}", missing.message, lost.message),
+            ..lost
+        })
     }
 
     /// Returns whether the zone may have objects. This does not depend on its configuration.
@@ -194,12 +207,6 @@ impl<'a> ColdHistory<'a> {
             Box::pin(async move { self.archiver.repair(chat.id, region).await.map_err(failed) })
         })
         .await
-        .map_err(|refusal| match self.missing_folder() {
-            Some(missing) => {
-                Refusal { message: format!("{missing}; {}", refusal.message), ..refusal }
-            }
-            None => refusal,
-        })
     }
 
     /// Moves the buckets that were old enough at `started_ms`, before the logs were settled.

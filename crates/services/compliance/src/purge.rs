@@ -83,7 +83,7 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
             cold.sweep().await?;
         }
         "purge.strays" => ColdHistory::new(shared, zone).check_strays().await?,
-        "purge.may_accept_loss" => ColdHistory::new(shared, zone).check_mounted().await?,
+        "purge.mounted" => ColdHistory::new(shared, zone).check_mounted().await?,
         "purge.indexes" => context.purge_indexes(zone.id).await?,
         "purge.attest" => attestation::sign(shared, zone, &tenant, call.json().await?).await?,
         _ => return Err(call.unsupported()),
@@ -135,19 +135,16 @@ fn start_or_find(
     Ok(report)
 }
 
-/// Gives up nothing unless every region has its storage.
+/// Gives up nothing while a copy may be on an unmounted disk or in the wrong place.
 async fn accept_losses(
     shared: &Shared,
     zone: &Zone,
     cold: &ColdHistory<'_>,
     lost: &[ConversationId],
 ) -> Result<(), Refusal> {
-    if !lost.is_empty()
-        && let Some(tenant) = tenants(shared, zone.id).first()
-    {
-        for &region in &zone.regions {
-            call_in(shared, (tenant, region), "purge.may_accept_loss", &Value::Null).await?;
-        }
+    if !lost.is_empty() {
+        check_regions(shared, zone, "purge.mounted").await?;
+        check_regions(shared, zone, "purge.strays").await?;
     }
     let mut accepted = Ok(());
     for &id in lost {
@@ -168,6 +165,19 @@ async fn repair_holds(shared: &Shared, zone: ZoneId, report: &mut Report) {
 fn tenants(shared: &Shared, zone: ZoneId) -> Vec<TenantId> {
     let all = shared.context.world.current_tenants().into_iter();
     all.filter(|tenant| tenant.zone == zone).map(|tenant| tenant.id).collect()
+}
+
+/// Calls an operation of this module in each region of a zone, until one fails.
+pub(crate) async fn check_regions(
+    shared: &Shared,
+    zone: &Zone,
+    operation: &str,
+) -> Result<(), Refusal> {
+    let Some(tenant) = tenants(shared, zone.id).into_iter().next() else { return Ok(()) };
+    for &region in &zone.regions {
+        call_in(shared, (&tenant, region), operation, &Value::Null).await?;
+    }
+    Ok(())
 }
 
 /// Calls an operation of this module in a region, and returns the body of the reply.

@@ -160,6 +160,21 @@ impl Archiver {
         bucket.update(bucket.objects().await?).await
     }
 
+    /// Reads one copy of each of a conversation's objects.
+    ///
+    /// # Errors
+    /// Fails if the store is unavailable, or with all objects that no region can supply.
+    pub async fn verify(&self, id: ConversationId) -> Result<(), ArchiveError> {
+        let mut unreadable = Vec::new();
+        for object in catalogue::active(&self.store, id).await? {
+            match copies::fetch(&*self.target, &object).await {
+                Err(StoreError::ColdUnavailable { detail }) => unreadable.push(detail),
+                result => drop(result?),
+            }
+        }
+        if unreadable.is_empty() { Ok(()) } else { Err(ArchiveError::Unreadable(unreadable)) }
+    }
+
     /// Replaces a region's missing and damaged copies of a conversation's objects.
     ///
     /// # Errors
@@ -202,7 +217,7 @@ impl Archiver {
     ///
     /// # Errors
     /// Fails if a region is unavailable, the store has never known one of the objects, or no copy
-    /// of an active object is readable.
+    /// of an object that replaces one is readable.
     pub async fn garbage(
         &self,
         id: ConversationId,
@@ -229,8 +244,14 @@ impl Archiver {
                 return Err(ArchiveError::UnlistedObject(path));
             }
         }
-        for object in objects.into_iter().filter(catalogue::is_active) {
-            copies::fetch(&*self.target, &object).await.map_err(ArchiveError::LastCopies)?;
+        let starts = names.iter().filter_map(|name| object::start_of(name));
+        let buckets: HashSet<u64> = starts.map(Partition::first_of_bucket).collect();
+        let is_successor = |object: &&ColdObjectRow| {
+            catalogue::is_active(object)
+                && buckets.contains(&Partition::first_of_bucket(object.first))
+        };
+        for object in objects.iter().filter(is_successor) {
+            copies::fetch(&*self.target, object).await.map_err(ArchiveError::LastCopies)?;
         }
         self.raise_revision().await?;
         Ok(names)

@@ -76,6 +76,36 @@ async fn a_stray_copy_and_a_missing_folder_are_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cold-history"]
+async fn an_object_on_an_unmounted_disk_or_in_the_wrong_place_is_not_given_up() {
+    let mesh = Mesh::in_world(&with_cold_history(&small_world()));
+    let (chat, olga) = (Chat::in_mesh(&mesh, "region").await, officer(&mesh));
+    let other = olga.create("channel", &[]).await;
+    fill(&olga, &other, &vec!["filler"; MESSAGES]).await;
+    let before = chat.pages(&olga).await;
+    mesh.purge("global");
+    let (history, disk) = (folder(&mesh, EU).join("z1"), tempfile::tempdir().unwrap());
+    replace(&history, &disk.path().join("z1"));
+    for region in mesh.regions() {
+        let lost = if region == EU { "" } else { &chat.id };
+        fs::remove_dir_all(folder(&mesh, &region).join("z1").join(lost)).unwrap();
+    }
+
+    // Each attempt also runs a purge, which could refill the folder with the channel's object.
+    let accept = ["admin", "purge", "--zone", "global", "--accept-loss", &chat.id];
+    for _ in 0..2 {
+        assert_fails(mesh.command(&accept), "z1 of eu-west is missing").await;
+    }
+    fs::create_dir(&history).unwrap();
+    replace(&disk.path().join("z1"), &history.join("z1"));
+    assert_fails(mesh.command(&accept), "gave up 0 messages").await;
+
+    replace(&disk.path().join("z1"), &history);
+    mesh.purge("global");
+    assert_eq!(chat.pages(&olga).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cold-history"]
 async fn accepting_the_loss_of_objects_unblocks_pages_erasures_and_purges() {
     let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
     let chat = Chat::in_mesh(&mesh, "region").await;

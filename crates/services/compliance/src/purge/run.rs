@@ -182,6 +182,11 @@ impl<'a> Run<'a> {
             return;
         }
         let chats = &self.step(STEP, || cold.long_chats(logs)).await;
+        if let Err(error) = cold.check_writable(chats).await {
+            self.fail(STEP, "the only copy of an object may be in unavailable storage");
+            self.cold_history_error = Some(error.message);
+            return;
+        }
         if let Err(error) = cold.refresh(chats).await {
             // Retries cannot bring back an object that no region has.
             match cold.repair(chats, self.shared.context.node.region).await {
@@ -221,7 +226,10 @@ impl<'a> Run<'a> {
     /// A lost object may have failed a scrub, and the operator needs the names of all of them.
     async fn report_lost_objects(&mut self, cold: &ColdHistory<'_>) {
         let chats = self.step("cold history", || cold.long_chats(&[])).await;
-        let repaired = cold.repair(&chats, self.shared.context.node.region).await;
+        let repaired = match cold.check_writable(&chats).await {
+            Ok(()) => cold.repair(&chats, self.shared.context.node.region).await,
+            Err(error) => Err(error),
+        };
         self.cold_history_error = repaired.err().map(|error| error.message);
     }
 

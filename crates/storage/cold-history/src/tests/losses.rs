@@ -38,6 +38,21 @@ async fn a_replaced_object_is_kept_until_a_region_has_its_successor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_sweep_reads_only_the_successors_of_what_it_deletes() {
+    let zone = Zone::with_messages(2_049).await;
+    for first in [1, 2_049] {
+        zone.archiver().archive(&CHAT, first).await.unwrap();
+    }
+    zone.edit(2, "edited").await;
+    zone.archiver().refresh(&CHAT).await.unwrap();
+    zone.storage.take_gets();
+    zone.sweep().await.unwrap();
+    assert_eq!(zone.storage.take_gets(), 1);
+    assert!(!zone.storage.contains("<2>"));
+    zone.assert_complete().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repair_names_every_lost_object() {
     let zone = Zone::with_messages(2_049).await;
     for first in [1, 2_049] {
