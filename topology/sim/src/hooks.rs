@@ -38,6 +38,8 @@ thread_local! {
 /// Call this first in a new thread, because earlier hash keys and random values are not
 /// reproducible.
 pub fn begin(seed: u64) {
+    // A thread's first allocation seeds the allocator, which must not consume the run's randomness.
+    drop(std::hint::black_box(Box::new(0_u8)));
     RNG.with(|rng| *rng.borrow_mut() = Some(SmallRng::seed_from_u64(seed)));
     ACTIVE.set(true);
 }
