@@ -89,7 +89,8 @@ fn measure_hearth(size: Size) -> Figures {
     let edges_mib: Vec<_> = pids[1..].iter().copied().map(mib).collect();
     let core_mib = mib(deployment.nodes[0].pid());
     eprintln!("    {open} sessions on edges of {edges_mib:.0?} MiB; core {core_mib:.0} MiB");
-    assert!(open >= size.sessions(size.groups_per_generator));
+    let probe_sessions = (MEMBERS * size.devices) as f64;
+    assert!(open >= size.sessions(size.groups_per_generator) + probe_sessions);
     figures
 }
 
