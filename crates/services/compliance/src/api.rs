@@ -54,9 +54,8 @@ impl Handler for Api {
         if let Some(zone) = world.zone(zone).filter(|_| !world.is_leaving(region)) {
             let cold = ColdHistory::new(&self.0, zone);
             if cold.exists().await? {
-                let chats = cold.long_chats(&[]).await?;
-                cold.check_writable(&chats).await?;
-                cold.repair(&chats, region).await?;
+                cold.create_folder().await?;
+                cold.repair(&cold.long_chats(&[]).await?, region).await?;
             }
         }
         Box::pin(repair_zone(&self.0, zone, Mode::Routine)).await.map(drop)

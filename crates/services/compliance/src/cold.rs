@@ -2,6 +2,7 @@
 //! in the storage of this service.
 
 mod fence;
+mod folder;
 mod storage;
 mod strays;
 
@@ -29,7 +30,6 @@ pub use self::storage::{through_mesh, through_storage};
 use crate::Shared;
 use crate::archive::Archive;
 use crate::backup_owner::status_shard;
-use crate::purge::check_regions;
 use crate::zone_scan::{self, unreadable};
 
 const GUIDE: &str = "docs/guides/cold-history.md#failures";
@@ -87,39 +87,6 @@ impl<'a> ColdHistory<'a> {
 
     pub(crate) fn lost_messages(&self) -> u64 {
         self.archiver.lost_messages()
-    }
-
-    /// Fails if this region's objects may be on a disk that is not mounted.
-    pub(crate) async fn check_mounted(&self) -> Result<(), Refusal> {
-        let (context, zone) = (&self.shared.context, self.zone.id);
-        let directory = object::zone_directory(zone);
-        if let Some(path) = self.shared.archives.missing_directory(zone, &directory)
-            && self.exists().await?
-        {
-            return Err(bad_request(format!(
-                "the folder {} of {} is missing: mount or restore it. If it is permanently lost, \
-                 create it as an empty folder and repeat the command",
-                path.display(),
-                context.world.region_name(context.node.region)
-            )));
-        }
-        Ok(())
-    }
-
-    /// Fails if a region's missing folder may have the only copy of an object. This must precede
-    /// all writes, which create the folder and thereby allow the object's loss to be accepted.
-    #[boxed_async]
-    pub(crate) async fn check_writable(&self, chats: &[LongChat]) -> Result<(), Refusal> {
-        let Err(missing) = check_regions(self.shared, self.zone, "purge.mounted").await else {
-            return Ok(());
-        };
-        let verified = for_each(chats, |LongChat { chat, .. }| {
-            Box::pin(async move { self.archiver.verify(chat.id).await.map_err(failed) })
-        });
-        verified.await.map_err(|lost| Refusal {
-            message: format!("{}; {}", missing.message, lost.message),
-            ..lost
-        })
     }
 
     /// Returns whether the zone may have objects. This does not depend on its configuration.

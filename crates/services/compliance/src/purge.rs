@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use service::{Call, Reply};
 use tokio::sync::watch;
 use topology::world::Zone;
@@ -83,7 +83,11 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
             cold.sweep().await?;
         }
         "purge.strays" => ColdHistory::new(shared, zone).check_strays().await?,
-        "purge.mounted" => ColdHistory::new(shared, zone).check_mounted().await?,
+        "purge.folder" => ColdHistory::new(shared, zone).create_folder().await?,
+        "purge.may_accept_loss" => {
+            let lost: Vec<ConversationId> = call.json().await?;
+            ColdHistory::new(shared, zone).check_loss(&lost).await?;
+        }
         "purge.indexes" => context.purge_indexes(zone.id).await?,
         "purge.attest" => attestation::sign(shared, zone, &tenant, call.json().await?).await?,
         _ => return Err(call.unsupported()),
@@ -142,9 +146,12 @@ async fn accept_losses(
     cold: &ColdHistory<'_>,
     lost: &[ConversationId],
 ) -> Result<(), Refusal> {
-    if !lost.is_empty() {
-        check_regions(shared, zone, "purge.mounted").await?;
-        check_regions(shared, zone, "purge.strays").await?;
+    if !lost.is_empty()
+        && let Some(tenant) = tenants(shared, zone.id).first()
+    {
+        for &region in &zone.regions {
+            call_in(shared, (tenant, region), "purge.may_accept_loss", &json!(lost)).await?;
+        }
     }
     let mut accepted = Ok(());
     for &id in lost {
@@ -165,19 +172,6 @@ async fn repair_holds(shared: &Shared, zone: ZoneId, report: &mut Report) {
 fn tenants(shared: &Shared, zone: ZoneId) -> Vec<TenantId> {
     let all = shared.context.world.current_tenants().into_iter();
     all.filter(|tenant| tenant.zone == zone).map(|tenant| tenant.id).collect()
-}
-
-/// Calls an operation of this module in each region of a zone, until one fails.
-pub(crate) async fn check_regions(
-    shared: &Shared,
-    zone: &Zone,
-    operation: &str,
-) -> Result<(), Refusal> {
-    let Some(tenant) = tenants(shared, zone.id).into_iter().next() else { return Ok(()) };
-    for &region in &zone.regions {
-        call_in(shared, (&tenant, region), operation, &Value::Null).await?;
-    }
-    Ok(())
 }
 
 /// Calls an operation of this module in a region, and returns the body of the reply.

@@ -44,14 +44,21 @@ pub fn name(object: &ColdObjectRow) -> String {
     format!("{first}-{nonce:016x}-r{revision}")
 }
 
+/// Returns the first seq and the revision in a [`name`].
+fn parse_name(name: &str) -> Option<(u64, u64)> {
+    let (first, rest) = name.split_once('-')?;
+    let (_nonce, revision) = rest.split_once('-')?;
+    Some((first.parse().ok()?, revision.strip_prefix('r')?.parse().ok()?))
+}
+
 /// Returns the revision in a [`name`].
 pub(crate) fn revision_of(name: &str) -> Option<u64> {
-    name.rsplit_once("-r")?.1.parse().ok()
+    parse_name(name).map(|(_, revision)| revision)
 }
 
 /// Returns the first seq in a [`name`].
 pub(crate) fn start_of(name: &str) -> Option<u64> {
-    name.split_once('-')?.0.parse().ok()
+    parse_name(name).map(|(first, _)| first)
 }
 
 /// Returns the key of an object in a bucket or folder.

@@ -45,6 +45,8 @@ async fn a_purge_also_cleans_the_folder_that_a_bucket_has_replaced() {
     fs::write(&services, bucket(&s3, "us-east")).unwrap();
     mesh.start_adding(&["--services", services.path().to_str().unwrap()]);
     markers::assert_present(&folder(&mesh, "us-east"), &HIDDEN);
+    let accept = ["admin", "purge", "--zone", "global", "--accept-loss", &chat.id];
+    assert_fails(mesh.command(&accept), "the former folder of us-east still has").await;
     chat.hide(&officer(&mesh)).await;
     mesh.purge("global");
     markers::assert_absent(mesh.dir(), &HIDDEN, KEPT);

@@ -136,6 +136,7 @@ pub(crate) async fn call(shared: &Shared, mut call: Call) -> Result<Reply, Refus
         "cold.put" => {
             super::check_storage(shared, &call.head.tenant)?;
             let bytes = read_body(&mut call.body, object::BYTES_MAX).await?;
+            super::folder::check(shared, zone)?;
             put(shared, &object, bytes).await?;
             Ok(Reply::empty())
         }

@@ -72,6 +72,8 @@ mod tests {
             (format!("z2/{own}.old/1-a-r5/rows"), true),
             (format!("z2/{own}/{own}/1-a-r5/rows"), true),
             (format!("z2/{own}/1-a-r5.old/rows"), true),
+            (format!("z2/{own}/old-1-a-r5/rows"), true),
+            (format!("z2/{own}/2027-1-a-r5/rows"), true),
             (format!("z2/{own}/1-b-r7/1-a-r5/rows"), true),
         ] {
             let root = tempfile::tempdir().unwrap();

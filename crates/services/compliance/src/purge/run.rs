@@ -181,12 +181,13 @@ impl<'a> Run<'a> {
         if self.tenants.is_empty() || (!exists && zone.archive_after.is_none()) {
             return;
         }
-        let chats = &self.step(STEP, || cold.long_chats(logs)).await;
-        if let Err(error) = cold.check_writable(chats).await {
-            self.fail(STEP, "the only copy of an object may be in unavailable storage");
-            self.cold_history_error = Some(error.message);
+        // Only the operator can bring back a folder.
+        let briefly = Retries { within: DEGRADED_TIMEOUT, ..self.retries() };
+        if !self.in_all_regions("purge.folder", briefly).await {
+            self.clean.retain(|_| !exists);
             return;
         }
+        let chats = &self.step(STEP, || cold.long_chats(logs)).await;
         if let Err(error) = cold.refresh(chats).await {
             // Retries cannot bring back an object that no region has.
             match cold.repair(chats, self.shared.context.node.region).await {
@@ -226,7 +227,7 @@ impl<'a> Run<'a> {
     /// A lost object may have failed a scrub, and the operator needs the names of all of them.
     async fn report_lost_objects(&mut self, cold: &ColdHistory<'_>) {
         let chats = self.step("cold history", || cold.long_chats(&[])).await;
-        let repaired = match cold.check_writable(&chats).await {
+        let repaired = match cold.create_folder().await {
             Ok(()) => cold.repair(&chats, self.shared.context.node.region).await,
             Err(error) => Err(error),
         };

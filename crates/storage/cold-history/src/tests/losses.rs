@@ -38,6 +38,16 @@ async fn a_replaced_object_is_kept_until_a_region_has_its_successor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_sweep_keeps_a_renamed_object() {
+    let zone = edited(true).await;
+    let objects = std::mem::take(&mut *zone.storage.objects.lock()).into_iter();
+    let renamed = objects.map(|((region, name), bytes)| ((region, format!("old-{name}")), bytes));
+    zone.storage.objects.lock().extend(renamed);
+    zone.sweep().await.unwrap();
+    assert!(zone.storage.contains("<1>"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_sweep_reads_only_the_successors_of_what_it_deletes() {
     let zone = Zone::with_messages(2_049).await;
     for first in [1, 2_049] {
