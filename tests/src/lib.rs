@@ -31,6 +31,7 @@ mod chat_logs;
 pub mod check;
 pub mod cut;
 pub mod deployment;
+pub mod disk;
 pub mod doctor;
 pub mod e2ee;
 pub mod erasure;

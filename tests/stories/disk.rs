@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use hearth_stories::disk::SmallDisk;
 use hearth_stories::media;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
@@ -13,50 +14,6 @@ use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
 const MIB: usize = 1024 * 1024;
-
-/// A small tmpfs that is mounted on a directory.
-struct SmallDisk(PathBuf);
-
-impl SmallDisk {
-    /// Mounts the file system. Returns `None` and reports a skipped test if mounting fails.
-    fn mount(mib: usize) -> Option<(Self, tempfile::TempDir)> {
-        let dir = tempfile::tempdir().unwrap();
-        let mount = Command::new("mount")
-            .args(["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"])
-            .arg(dir.path())
-            .output();
-        if mount.is_ok_and(|mount| mount.status.success()) {
-            return Some((Self(dir.path().to_owned()), dir));
-        }
-        test_cluster::skip("mounting a tmpfs requires root");
-        None
-    }
-
-    /// Fills the file system, leaving `remaining_mib` MiB free. Some space must remain, because a
-    /// replica that is writing at that moment would otherwise fail before it could report that the
-    /// disk is full.
-    fn fill(&self, remaining_mib: usize) {
-        fs::write(self.filler_file(), vec![1; self.free_bytes() - remaining_mib * MIB]).unwrap();
-    }
-
-    fn free_bytes(&self) -> usize {
-        let output =
-            Command::new("df").args(["--output=avail", "-B1"]).arg(&self.0).output().unwrap();
-        let output = String::from_utf8(output.stdout).unwrap();
-        output.lines().next_back().unwrap().trim().parse().unwrap()
-    }
-
-    fn filler_file(&self) -> PathBuf {
-        self.0.join("ballast")
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").args(["--lazy".as_ref(), self.0.as_os_str()]).status();
-        let _ = fs::remove_dir(&self.0);
-    }
-}
 
 fn statuses(mesh: &Mesh) -> Vec<Value> {
     let output = mesh.run_ok(&["region", "status", "--json"]);

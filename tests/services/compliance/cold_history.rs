@@ -7,6 +7,7 @@ mod servers;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use hearth_stories::disk::SmallDisk;
 use hearth_stories::erasure::{request, until_state};
 use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
 use hearth_stories::user::{Retry, User};
@@ -194,13 +195,14 @@ async fn without_its_storage_only_old_messages_fail_and_nothing_is_attested() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cold-history"]
 async fn objects_do_not_use_the_disk_reserve() {
-    let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
+    let Some((disk, mount)) = SmallDisk::mount(512) else { return };
+    let dir = tempfile::tempdir_in(mount.path()).unwrap();
+    fs::write(dir.path().join("world.toml"), with_cold_history(&load_world("one-region"))).unwrap();
+    let mesh = Mesh::up_on(dir);
     let chat = Chat::in_mesh(&mesh, "region").await;
     let before = chat.pages(&officer(&mesh)).await;
-    mesh.stop();
-    let services = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&services, format!("[compliance]\nreserve_bytes = {}", 1_u64 << 60)).unwrap();
-    mesh.start_adding(&["--services", services.path().to_str().unwrap()]);
+    // The service reserves a fifth of this disk, and the store a twentieth.
+    disk.fill(90);
     assert_fails(mesh.command(&["admin", "purge", "--zone", "eu"]), "cannot store").await;
     assert!(files(&folder(&mesh, EU)).is_empty());
     assert_eq!(chat.pages(&officer(&mesh)).await, before);

@@ -59,6 +59,12 @@ struct AdminRequest {
     accept_loss: String,
 }
 
+/// The conversations whose lost cold history is about to be given up.
+#[derive(Deserialize)]
+struct Loss {
+    lost: Vec<ConversationId>,
+}
+
 pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
     let (context, tenant) = (&shared.context, call.head.tenant.clone());
     let zone = context.world.zone_of(&tenant).ok_or_else(|| call.unsupported())?;
@@ -85,7 +91,7 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
         "purge.strays" => ColdHistory::new(shared, zone).check_strays().await?,
         "purge.folder" => ColdHistory::new(shared, zone).create_folder().await?,
         "purge.may_accept_loss" => {
-            let lost: Vec<ConversationId> = call.json().await?;
+            let Loss { lost } = call.json().await?;
             ColdHistory::new(shared, zone).check_loss(&lost).await?;
         }
         "purge.indexes" => context.purge_indexes(zone.id).await?,
@@ -149,8 +155,9 @@ async fn accept_losses(
     if !lost.is_empty()
         && let Some(tenant) = tenants(shared, zone.id).first()
     {
+        let loss = json!({ "lost": lost });
         for &region in &zone.regions {
-            call_in(shared, (tenant, region), "purge.may_accept_loss", &json!(lost)).await?;
+            call_in(shared, (tenant, region), "purge.may_accept_loss", &loss).await?;
         }
     }
     let mut accepted = Ok(());

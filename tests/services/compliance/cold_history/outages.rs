@@ -94,6 +94,7 @@ async fn an_object_on_an_unmounted_disk_or_in_the_wrong_place_is_not_given_up() 
     let accept = ["admin", "purge", "--zone", "global", "--accept-loss", &chat.id];
     for _ in 0..2 {
         assert_fails(mesh.command(&accept), "z1 of eu-west is missing").await;
+        assert!(!history.exists());
     }
     fs::create_dir(&history).unwrap();
     replace(&disk.path().join("z1"), &history.join("z1"));
