@@ -21,20 +21,22 @@ pub(crate) fn conversations(
     context: &ServiceContext,
     zone: ZoneId,
 ) -> BoxStream<'static, Result<ConversationId, Refusal>> {
-    stored_conversations(&context.store, &context.world, zone)
+    stored_conversations(&context.store, &context.world, zone, PAGE_RETRIES)
 }
 
-/// Streams the ids of all conversations of a zone in `store`, in no particular order.
+/// Streams the ids of all conversations of a zone in `store`, in no particular order. If the
+/// store aborts the scan of a page, it is repeated up to `page_retries` times after a pause.
 pub fn stored_conversations(
     store: &Arc<dyn Store>,
     world: &World,
     zone: ZoneId,
+    page_retries: u32,
 ) -> BoxStream<'static, Result<ConversationId, Refusal>> {
     let shards = world.all_shards();
     let mut scans = Vec::new();
     for durability in [Durability::MultiRegion, Durability::Region] {
         let like = shards.iter().find(|it| it.zone == zone && it.durability == durability);
-        scans.extend(like.map(|like| scan(store.clone(), *like)));
+        scans.extend(like.map(|like| scan(store.clone(), *like, page_retries)));
     }
     stream::select_all(scans).boxed()
 }
@@ -64,10 +66,12 @@ pub(crate) async fn complete_table_index(
 fn scan(
     store: Arc<dyn Store>,
     like: ShardId,
+    page_retries: u32,
 ) -> BoxStream<'static, Result<ConversationId, Refusal>> {
     let pages = stream::try_unfold(Some((store, None)), move |state| async move {
         let Some((store, after)) = state else { return Ok::<_, Refusal>(None) };
-        let (ids, next) = read_page(&*store, like, after).await.map_err(unreadable)?;
+        let (ids, next) =
+            read_page(&*store, like, after, page_retries).await.map_err(unreadable)?;
         Ok(Some((stream::iter(ids).map(Ok::<_, Refusal>), next.map(|next| (store, Some(next))))))
     });
     pages.try_flatten().boxed()
@@ -78,9 +82,10 @@ async fn read_page(
     store: &dyn Store,
     like: ShardId,
     after: Option<ConversationId>,
+    retries: u32,
 ) -> Result<(Vec<ConversationId>, Option<ConversationId>), StoreError> {
     let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(4));
-    for _ in 0..PAGE_RETRIES {
+    for _ in 0..retries {
         match store.zone_conversations(like, after).await {
             Err(StoreError::ScanFailed { .. }) => backoff.pause().await,
             result => return result,

@@ -17,8 +17,10 @@ use super::{Check, Checks};
 /// Shorter than [`super::TIMEOUT`], because a large history is not a fault.
 const READING_TIME_MAX: Duration = Duration::from_secs(10);
 const CONCURRENT_CHATS_MAX: usize = 8;
-const HINT: &str = "repair the storage and run `hearth admin purge`, which names all lost \
-                    objects; see docs/guides/cold-history.md";
+/// Retries could outlast [`READING_TIME_MAX`], and thereby hide the failure.
+const PAGE_RETRIES: u32 = 0;
+const HINT: &str = "if it fails again, repair the storage and run `hearth admin purge`, which \
+                    names all lost objects; see docs/guides/cold-history.md";
 const TIMEOUT_HINT: &str = "if the store and the bucket respond, the zone may be too large for this \
                             check: `hearth admin purge` verifies every copy";
 
@@ -73,7 +75,7 @@ async fn read_objects(
         }
         anyhow::Ok(())
     };
-    compliance::stored_conversations(store, world, zone.id)
+    compliance::stored_conversations(store, world, zone.id, PAGE_RETRIES)
         .map_err(|refusal| anyhow!(refusal.message))
         .try_filter(|id| ready(id.kind.is_chat()))
         .try_for_each_concurrent(CONCURRENT_CHATS_MAX, read_chat)
@@ -82,15 +84,64 @@ async fn read_objects(
 
 #[cfg(test)]
 mod tests {
+    use boxed_async::boxed_async;
+    use store::conformance::{REGIONS, zones};
+    use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
+    use store::{Layer, Layered, StoreError};
+    use wire::{ConversationId, ShardId};
+
     use super::*;
+
+    /// Aborts every scan after the time that a CQL server allows for it.
+    struct AbortedScans(Arc<dyn Store>);
+
+    #[boxed_async]
+    impl Layer for AbortedScans {
+        fn below(&self) -> &Arc<dyn Store> {
+            &self.0
+        }
+
+        fn over(&self, below: Arc<dyn Store>) -> Self {
+            Self(below)
+        }
+
+        async fn zone_conversations(
+            &self,
+            _like: ShardId,
+            _after: Option<ConversationId>,
+        ) -> Result<(Vec<ConversationId>, Option<ConversationId>), StoreError> {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            Err(StoreError::ScanFailed { detail: "too many tombstones".into() })
+        }
+    }
+
+    /// Returns the details of the checks that fail.
+    async fn failures(
+        open: impl Future<Output = anyhow::Result<Option<Arc<dyn Store>>>>,
+    ) -> Vec<String> {
+        let world = World::default_world();
+        let mut checks = Checks::default();
+        check_cold_history(&mut checks, &world, &world.zones[0], open);
+        checks.run().await.into_iter().filter(|it| !it.ok).map(|it| it.detail).collect()
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_check_that_reads_no_object_in_time_fails() {
-        let world = World::default_world();
-        let mut checks = Checks::default();
-        check_cold_history(&mut checks, &world, &world.zones[0], std::future::pending());
-        let failed: Vec<_> = checks.run().await.into_iter().filter(|it| !it.ok).collect();
-        assert_eq!(failed.len(), 1);
-        assert!(failed[0].detail.contains("no object was read"), "{failed:?}");
+        let failed = failures(std::future::pending()).await;
+        assert!(matches!(&failed[..], [it] if it.contains("no object was read")), "{failed:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_scan_is_reported_before_the_time_is_up() {
+        let simulated = Simulated::new(SimulatedOptions {
+            seed: 1,
+            regions: REGIONS.to_vec(),
+            zones: zones(),
+            fault_profile: FaultProfile::calm(),
+            sync_all: false,
+        });
+        let store: Arc<dyn Store> = Arc::new(Layered(AbortedScans(simulated.store(REGIONS[0]))));
+        let failed = failures(ready(Ok(Some(store)))).await;
+        assert!(matches!(&failed[..], [it] if it.contains("too many tombstones")), "{failed:?}");
     }
 }
