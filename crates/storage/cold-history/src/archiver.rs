@@ -165,14 +165,11 @@ impl Archiver {
     /// # Errors
     /// Fails if the store is unavailable, or with all objects that no region can supply.
     pub async fn verify(&self, id: ConversationId) -> Result<(), ArchiveError> {
-        let mut unreadable = Vec::new();
-        for object in catalogue::active(&self.store, id).await? {
-            match copies::fetch(&*self.target, &object).await {
-                Err(StoreError::ColdUnavailable { detail }) => unreadable.push(detail),
-                result => drop(result?),
-            }
-        }
-        if unreadable.is_empty() { Ok(()) } else { Err(ArchiveError::Unreadable(unreadable)) }
+        self.for_each_object(id, |object| async move {
+            copies::fetch(&*self.target, &object).await?;
+            Ok(())
+        })
+        .await
     }
 
     /// Replaces a region's missing and damaged copies of a conversation's objects.
@@ -180,9 +177,19 @@ impl Archiver {
     /// # Errors
     /// Fails if the storage is unavailable, or with all objects that no region can supply.
     pub async fn repair(&self, id: ConversationId, region: RegionId) -> Result<(), ArchiveError> {
+        self.for_each_object(id, |object| async move { self.repair_copy(&object, region).await })
+            .await
+    }
+
+    /// Continues after an unreadable object, so that the error names all of them.
+    async fn for_each_object<F: Future<Output = Result<(), ArchiveError>>>(
+        &self,
+        id: ConversationId,
+        visit: impl Fn(ColdObjectRow) -> F,
+    ) -> Result<(), ArchiveError> {
         let mut unreadable = Vec::new();
         for object in catalogue::active(&self.store, id).await? {
-            match self.repair_copy(&object, region).await {
+            match visit(object).await {
                 Err(ArchiveError::Store(StoreError::ColdUnavailable { detail })) => {
                     unreadable.push(detail);
                 }
