@@ -172,7 +172,9 @@ impl Cluster {
             node
         });
         let cluster = Self { nodes: nodes.collect(), access: Some(access) };
-        cluster.retry_on_each_node("creating the test user", |node| cluster.create_test_user(node));
+        cluster.retry_on_each_node("creating the test user", START_TIMEOUT, |node| {
+            cluster.create_test_user(node)
+        });
         cluster.wait_ready();
         cluster
     }
@@ -206,22 +208,31 @@ impl Cluster {
     /// # Panics
     /// Panics if a node exits or does not become ready in time.
     pub fn wait_ready(&self) {
+        self.wait_ready_within(START_TIMEOUT);
+    }
+
+    fn wait_ready_within(&self, timeout: Duration) {
         // This table has three replicas, one in each datacenter.
         const ON_ALL: &str = "SELECT parent_id FROM system_distributed.parent_repair_history \
                               WHERE parent_id = 00000000-0000-1000-8000-000000000000";
         let access = self.access.as_ref();
         let level = if self.nodes.len() == 1 { Cql::ONE } else { Cql::ALL };
-        self.retry_on_each_node("reading from all datacenters", |node| {
+        self.retry_on_each_node("reading from all datacenters", timeout, |node| {
             Cql::connect(node.address, access)?.query(ON_ALL, level).map(drop)
         });
     }
 
-    fn retry_on_each_node(&self, action: &str, attempt: impl Fn(&Node) -> io::Result<()>) {
+    fn retry_on_each_node(
+        &self,
+        action: &str,
+        timeout: Duration,
+        attempt: impl Fn(&Node) -> io::Result<()>,
+    ) {
         let started = Instant::now();
         for node in &self.nodes {
             while let Err(error) = attempt(node) {
                 assert!(
-                    node.is_alive() && started.elapsed() < START_TIMEOUT,
+                    node.is_alive() && started.elapsed() < timeout,
                     "{action}: {} is not responding ({error}). End of its log:\n{}",
                     node.datacenter,
                     node.log_tail()
@@ -318,9 +329,10 @@ impl Node {
     fn log_tail(&self) -> String {
         let log = self.managed.as_ref().map(|managed| managed.home.join("stdout.log"));
         let log = log.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
-        // A clean shutdown logs a flush of every table, which would hide the cause of the shutdown.
-        let lines: Vec<&str> =
-            log.lines().filter(|line| !line.to_lowercase().contains("flush")).collect();
+        // A clean shutdown and an overload log a line for every table, which would hide the cause.
+        let is_noise =
+            |line: &str| line.to_lowercase().contains("flush") || line.contains("StatusLogger");
+        let lines: Vec<&str> = log.lines().filter(|line| !is_noise(line)).collect();
         let exit = self
             .managed
             .as_ref()

@@ -18,7 +18,7 @@ impl Cluster {
 
     /// Executes an idempotent statement on every node, so that each has applied a schema change.
     pub fn execute(&self, statement: &str) {
-        self.retry_on_each_node(statement, |node| {
+        self.retry_on_each_node(statement, super::START_TIMEOUT, |node| {
             Cql::connect(node.address, self.access.as_ref())?.query(statement, Cql::ONE).map(drop)
         });
     }

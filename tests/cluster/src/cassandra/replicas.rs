@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Cluster, Node, maintenance};
 use crate::hosts::Hosts;
 use crate::reaper::Reaper;
+
+/// Beside five loaded servers on two cores, a replacement takes over two minutes to join the ring.
+/// It then repairs the Paxos state of every table, and streams its data.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(900);
 
 impl Cluster {
     /// Like [`Cluster::start_for_maintenance`], with this many servers in each region. `hosts` must
@@ -60,7 +65,7 @@ impl Cluster {
         };
         node.start();
         let replacement = Self { nodes: vec![node], access: Some(access.clone()) };
-        replacement.wait_ready();
+        replacement.wait_ready_within(REPLACEMENT_TIMEOUT);
         replacement
     }
 }
