@@ -330,6 +330,12 @@ fn add_summary(report: &mut Report, target: &Target, path: &Path, times: &BTreeM
         }
     }
     let has_cold_sends = rows.keys().any(|(.., what)| *what == "cold send");
+    if has_cold_sends {
+        report.note(
+            "A cold send is the ack of the first message to a group whose owner has just loaded it \
+             from the store, as after a restart.",
+        );
+    }
     for ((tenant, durability, region, what), routes) in rows {
         let is_headline = tenant == 0
             && !(has_cold_sends && what == "first send")

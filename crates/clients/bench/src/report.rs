@@ -149,6 +149,9 @@ impl Report {
     pub(super) fn text(&self, all_rows: bool) -> String {
         let mut text =
             format!("hearth bench {}, {}: {}\n", self.bench, self.world, self.settings());
+        if !self.trusted {
+            text += "This run is unreliable; the reasons are at the end.\n";
+        }
         let mut tables = vec![&self.headlines];
         let rows = self.summary.rows.len() + self.rows.rows.len();
         let is_shortened = !all_rows && rows > PRINTED_ROWS_MAX && !self.headlines.is_empty();
