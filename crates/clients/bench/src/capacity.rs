@@ -39,7 +39,7 @@ const STORE_REQUESTS_PER_SHARD: f64 = 3.0;
     hearth bench throughput --json > mine.json; hearth capacity --users 1e6 --messages-per-day 2e7 --costs mine.json")]
 pub struct Options {
     /// Total number of users in all regions
-    #[arg(long, value_name = "N", value_parser = range_parser(1.0, 1e11))]
+    #[arg(long, value_name = "N", value_parser = count_parser(1e11))]
     users: f64,
     /// Total number of messages sent per day
     #[arg(long, value_name = "N", value_parser = range_parser(1.0, 1e14))]
@@ -67,7 +67,7 @@ pub struct Options {
     #[arg(long, value_name = "N", default_value_t = 28_900.0, value_parser = range_parser(1.0, 1e9))]
     backup_rate: f64,
     /// Number of tenants
-    #[arg(long, value_name = "N", default_value_t = 1.0, value_parser = range_parser(1.0, 1e9))]
+    #[arg(long, value_name = "N", default_value_t = 1.0, value_parser = count_parser(1e9))]
     tenants: f64,
     /// Stored conversations, divided by the number of users
     #[arg(long, value_name = "X", default_value_t = 2.0, value_parser = range_parser(0.0, 1e6))]
@@ -76,7 +76,7 @@ pub struct Options {
     #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = range_parser(0.0, 1.0))]
     direct: f64,
     /// The number of shards with which each zone is founded
-    #[arg(long, value_name = "N", default_value_t = 64.0, value_parser = range_parser(1.0, 1_024.0))]
+    #[arg(long, value_name = "N", default_value_t = 64.0, value_parser = count_parser(1_024.0))]
     founding_shards: f64,
     /// CPUs per node
     #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = range_parser(1.0, 1_024.0))]
@@ -100,6 +100,14 @@ pub struct Options {
     #[arg(skip = 1.0)]
     #[serde(skip)]
     zones: f64,
+}
+
+/// Returns a parser for a whole number from 1 to `max`, which may be written like `500e6`.
+fn count_parser(max: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
+    move |text| {
+        let count = range_parser(1.0, max)(text).ok().filter(|count| count.fract() == 0.0);
+        count.ok_or_else(|| format!("expected a whole number from 1 to {max}"))
+    }
 }
 
 impl Options {
@@ -182,7 +190,8 @@ struct Requirements {
 /// Prints the estimate.
 ///
 /// # Errors
-/// Fails if a `--costs` file is not the output of `hearth bench`, or no mesh can hold one zone.
+/// Fails if a `--costs` file is not the output of `hearth bench`, if no mesh can hold one zone, or
+/// if no zone can hold one user.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut costs = measured();
     for file in &options.costs {
@@ -199,6 +208,10 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         }
     }
     let fit = Fit::new(options, &costs)?;
+    anyhow::ensure!(
+        fit.users_per_zone >= 1.0,
+        "the plan needs more zones than it has users; check --users, --messages-per-day and --tenants"
+    );
     let requirements = estimate(&fit.mesh(options), &costs);
     if options.json {
         out::json(&serde_json::json!({
@@ -302,6 +315,14 @@ mod tests {
     pub(super) fn options(line: &str) -> Options {
         let command = Options::augment_args(clap::Command::new("capacity")).no_binary_name(true);
         Options::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap()
+    }
+
+    #[test]
+    fn fractions_of_a_tenant_or_of_a_user_are_rejected() {
+        assert_eq!(count_parser(1e9)("1.5e3"), Ok(1_500.0));
+        assert!(count_parser(1e9)("1.5").is_err());
+        let error = run(&options("--users 10 --messages-per-day 1e10")).unwrap_err();
+        assert!(error.to_string().contains("more zones than it has users"), "{error}");
     }
 
     #[test]

@@ -137,8 +137,10 @@ fn zone_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
     let rate = (stored / (BACKUP_DAYS * DAY_S)).ceil();
     let days = (stored_max / options.messages_per_day).floor();
     let days = if days >= 1.0 { format!(" {days}") } else { String::new() };
-    let backup_remedy =
-        format!("store less (--history-days{days}) or back up faster (--backup-rate {rate})");
+    let backup_remedy = format!(
+        "store less (--history-days{days}) or back up {:.1} times as fast (--backup-rate {rate})",
+        (rate / options.backup_rate * 10.0).ceil() / 10.0
+    );
     let direct = options.peak_per_s() * options.direct;
     let direct_per_shard = f64::from(options.regions) * SHARD_MESSAGES_PER_S * options.utilisation;
     let shards = (direct / direct_per_shard).ceil().min(SHARDS_MAX);

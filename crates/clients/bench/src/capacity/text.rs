@@ -38,9 +38,18 @@ fn verdict(fit: &Fit, options: &Options) -> String {
     } else {
         "in one mesh".into()
     };
+    let exceeded = || fit.limits.iter().filter(|it| it.ratio() > 1.0);
+    let (problem, needs) = if exceeded().all(|it| matches!(it.basis, Basis::Measured)) {
+        (
+            "may fit in one zone, but is larger than any that was tested",
+            "At the tested size, it needs",
+        )
+    } else {
+        ("does not fit in one zone", "It needs")
+    };
     let mut lines = vec![
-        format!("The plan does not fit in one zone. First limit exceeded: {name}."),
-        format!("It needs {zones} zones of {users} users, {layout} (derived)."),
+        format!("The plan {problem}. First limit exceeded: {name}."),
+        format!("{needs} {zones} zones of {users} users, {layout} (derived)."),
     ];
     if options.tenants < fit.zones {
         lines.push(format!(
@@ -54,6 +63,10 @@ fn verdict(fit: &Fit, options: &Options) -> String {
     let remedies: Vec<_> = fit.limits.iter().filter_map(|it| it.remedy.as_deref()).collect();
     if !remedies.is_empty() {
         lines.push(format!("\nTo exceed fewer limits:\n  {}", remedies.join("\n  ")));
+    }
+    let fixed: Vec<_> = exceeded().filter(|it| it.remedy.is_none()).map(|it| &*it.name).collect();
+    if !fixed.is_empty() {
+        lines.push(format!("\nExceeded limits without a simple remedy:\n  {}", fixed.join("\n  ")));
     }
     lines.join("\n")
 }
@@ -200,6 +213,12 @@ mod tests {
     fn a_small_plan_gets_small_units_and_the_team_server() {
         let text = output("--users 200 --messages-per-day 5000 --regions 1");
         assert!(text.contains("hearth up --url") && text.contains("655 MiB"), "{text}");
+    }
+
+    #[test]
+    fn an_untested_size_is_not_called_a_misfit() {
+        let text = output("--users 1e6 --messages-per-day 20e6 --tenants 20000");
+        assert!(text.starts_with("The plan may fit in one zone, but"), "{text}");
     }
 
     #[test]
