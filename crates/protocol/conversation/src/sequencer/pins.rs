@@ -11,6 +11,7 @@ use super::amend::{message_not_loaded, no_message};
 use super::targets::MessageMeta;
 use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::DecisionContext;
+use crate::redact::send_id;
 
 impl Conversation {
     pub(super) fn decide_pin(
@@ -33,7 +34,13 @@ impl Conversation {
         }
         let sent = self.targets.get(seq).ok_or_else(message_not_loaded)?.meta.as_ref();
         let Some(sent) = sent.filter(|sent| !sent.message.is_deleted()) else {
-            return if has_effect { Err(no_message()) } else { Ok(unchanged) };
+            return match (has_effect, pinned) {
+                (false, _) => Ok(unchanged),
+                (true, true) => Err(no_message()),
+                (true, false) => {
+                    Ok(self.commit(context, Event::Pinned(self.unpin_lost(seq, &actor.user))))
+                }
+            };
         };
         if has_effect && pinned && self.pins.len() >= PINS {
             let message = format!("a conversation has at most {PINS} pinned messages");
@@ -62,6 +69,19 @@ impl Conversation {
             pins,
             author: sent.message.sender.clone(),
             sent_as: sent.message.draft.client_msg_id.clone(),
+            recovered_from: None,
+        }
+    }
+
+    /// Unlike a deletion, an accepted loss leaves the message's pin.
+    fn unpin_lost(&self, seq: u64, by: &UserId) -> Pinned {
+        Pinned {
+            seq,
+            by: by.clone(),
+            pinned: false,
+            pins: self.without_pin(seq),
+            author: UserId::erased(),
+            sent_as: send_id(seq),
             recovered_from: None,
         }
     }
