@@ -115,7 +115,12 @@ async fn an_accepted_loss_keeps_the_readable_messages_and_counts_the_others() {
     let admin = User::with_roles(&mesh, "demo-eu", "keeper", &["tenant_admin"]);
     let group = erasure::group(&ann, json!({"name": "group", "members": ["keeper"]})).await;
     for n in 1..=20 {
-        send(&ann, &group, &format!("message {n} of ann")).await;
+        let mut message = json!({"body": format!("message {n} of ann")});
+        if [5, 6].contains(&n) {
+            let file = ann.upload(format!("file {n} of ann").as_bytes()).await;
+            message["attachments"] = json!([{"media_id": file}]);
+        }
+        ann.send_fields(&group, message).await;
         if n == 10 {
             // After a purge with something to remove, the messages are only in the projections.
             ann.request_ok("PATCH", &format!("/v1/groups/{group}"), json!({"name": "new"})).await;
@@ -140,6 +145,8 @@ async fn an_accepted_loss_keeps_the_readable_messages_and_counts_the_others() {
     let printed = fs::read_to_string(log.path()).unwrap();
     let counts = format!("19 messages are kept, and 1 between them are lost; 1 in {group}");
     assert!(printed.contains(&counts), "{printed}");
+    mesh.purge("eu");
+    markers::assert_absent(mesh.dir(), &["file 5 of ann"], "file 6 of ann");
     let request = erasure::request(&admin, json!({"user_id": "ann"})).await;
     erasure::until_state(&admin, &request, "hidden").await;
     mesh.purge("eu");

@@ -102,7 +102,7 @@ async fn until_increased(mesh: &Mesh, series: &str, by: u64) {
 /// A downloaded archive whose manifest has been verified.
 pub(super) struct Takeout {
     url: Value,
-    manifest: Value,
+    pub(super) manifest: Value,
     entries: BTreeMap<String, String>,
 }
 

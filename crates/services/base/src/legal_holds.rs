@@ -6,6 +6,7 @@ use consumer::{ConsumerContext, ConsumerError};
 use serde::de::IgnoredAny;
 use store::Mark;
 use tasks::Backoff;
+use wire::command::Refusal;
 use wire::{Position, TenantId};
 
 use crate::context::ServiceContext;
@@ -17,6 +18,15 @@ pub const HOLD_PREFIX: &str = "hold/";
 /// The consumer that copies the held conversations.
 pub const CONSUMER: &str = "compliance-holds";
 
+/// Returns whether the tenant has a hold, including one whose release is in progress.
+///
+/// # Errors
+/// `home_unavailable` if the table cannot be read.
+pub async fn exist(context: &ServiceContext, tenant: &TenantId) -> Result<bool, Refusal> {
+    let table = context.table(tenant, TABLE);
+    Ok(!Box::pin(table.page::<IgnoredAny>(HOLD_PREFIX, None, 1)).await?.is_empty())
+}
+
 /// Waits until the tenant's holds have copied the consumer's shard up to and including the frame at
 /// `at`. It does not wait if the tenant has no holds.
 pub async fn wait_until_copied(
@@ -25,11 +35,12 @@ pub async fn wait_until_copied(
     tenant: &TenantId,
     at: Position,
 ) -> Result<(), ConsumerError> {
-    let (table, mark) = (context.table(tenant, TABLE), Mark::Consumer(CONSUMER.into()));
+    let mark = Mark::Consumer(CONSUMER.into());
     let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_millis(500));
     while context.world.tenancy(tenant).is_some() {
-        let holds = Box::pin(table.page::<IgnoredAny>(HOLD_PREFIX, None, 1)).await?;
-        if holds.is_empty() || consumer.store().mark(consumer.shard(), &mark).await? > Some(at) {
+        if !exist(context, tenant).await?
+            || consumer.store().mark(consumer.shard(), &mark).await? > Some(at)
+        {
             break;
         }
         backoff.pause().await;

@@ -17,6 +17,7 @@
 //! | [`revocations`] | the revoked tokens, which edges reject |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
+//! | [`losses`] | the conversations whose lost messages an operator has given up |
 //! | [`call`] | the requests that edges forward to a service |
 //! | [`server`] | accepts these requests, enforcing data residency and concurrency limits |
 //! | [`forget`] | makes every service forget an erased user or conversation, and purge its files |
@@ -47,6 +48,7 @@ pub mod journal;
 pub mod known_urls;
 pub mod legal_holds;
 pub mod listing;
+pub mod losses;
 mod nodes;
 mod owners;
 pub mod pools;

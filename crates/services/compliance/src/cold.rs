@@ -15,7 +15,7 @@ use cold_history::catalogue::Revision;
 use cold_history::{Archiver, Chat, object};
 use futures_util::future::{BoxFuture, ready};
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use service::{SEARCH_REBUILD_TABLE, ServiceClient, bad_request};
+use service::{SEARCH_REBUILD_TABLE, ServiceClient, bad_request, losses};
 use store::{SettledLog, Store};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
@@ -150,13 +150,17 @@ impl<'a> ColdHistory<'a> {
             return Err(unknown());
         }
         let long = self.long_chat(id, &[]).await?.ok_or_else(unknown)?;
-        let accepted = self.archiver.accept_loss(&long.chat).await.map_err(failed);
-        // The search indexes still have the lost text, which no erasure would find any more.
         let context = &self.shared.context;
         let facts = context.store.outline(id).await.map_err(unreadable)?.facts;
-        if let Some(facts) = facts.filter(|_| !long.is_closed) {
-            context.table(&facts.tenant, SEARCH_REBUILD_TABLE).put("lost_ms", &unix_ms()).await?;
-        }
+        let Some(tenant) = facts.filter(|_| !long.is_closed).map(|facts| facts.tenant) else {
+            return self.archiver.accept_loss(&long.chat).await.map_err(failed);
+        };
+        // The first record survives a crash. The second reaches a purge that ran in between.
+        losses::record(context, &tenant, Some(id)).await?;
+        let accepted = self.archiver.accept_loss(&long.chat).await.map_err(failed);
+        losses::record(context, &tenant, Some(id)).await?;
+        // The search indexes still have the lost text, which no erasure would find any more.
+        context.table(&tenant, SEARCH_REBUILD_TABLE).put("lost_ms", &unix_ms()).await?;
         accepted
     }
 

@@ -117,6 +117,29 @@ async fn is_visible(
     }
 }
 
+/// Returns whether the conversation no longer has a message with the file at `seq`.
+pub(crate) async fn is_gone(
+    file: &File,
+    conversation: ConversationId,
+    seq: u64,
+) -> Result<bool, Refusal> {
+    let after = Some(seq.saturating_sub(1));
+    let query = Query::History { before: None, after, limit: 1, notes: false };
+    match file.shared.context.query(conversation, None, query).await {
+        Ok(Answer::History { messages, .. }) => {
+            let id = file.id.to_string();
+            let messages = messages.iter().filter_map(|change| change.event.message());
+            let mut attached =
+                messages.filter(|it| it.seq == seq).flat_map(|it| &it.draft.attachments);
+            Ok(!attached.any(|attachment| attachment.media_id == id))
+        }
+        Err(refusal) if refusal.code == ErrorCode::NotFound => Ok(true),
+        // The erasure of a conversation removes its files.
+        Err(refusal) if refusal.code != ErrorCode::Erased => Err(refusal),
+        Ok(_) | Err(_) => Ok(false),
+    }
+}
+
 /// Searches history for the file, in pages of the given sizes.
 async fn in_history(
     file: &File,

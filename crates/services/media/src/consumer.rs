@@ -8,11 +8,11 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
-use service::legal_holds::wait_until_copied;
+use service::legal_holds::{self, wait_until_copied};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use wire::change::{Change, Event, Setting, UserEvent};
 use wire::command::{Refusal, message_id};
-use wire::{ConversationId, ErrorCode, UserId};
+use wire::{ConversationId, ErrorCode, UserId, ZoneId};
 
 use crate::id::MediaId;
 use crate::index::{self, Entry};
@@ -103,6 +103,20 @@ fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
         let (name, reference) = (conversation.to_string(), Reference::Avatar { conversation });
         Some((vec![id.as_str()], Effect::Add { name, reference, owner: Some(&changed.by) }))
     })
+}
+
+/// Removes the reference of a message that no change has deleted.
+pub(crate) async fn detach(
+    file: File,
+    conversation: ConversationId,
+    seq: u64,
+) -> Result<(), Refusal> {
+    apply(file, &Effect::Remove { name: None, conversation, seqs: seq..seq + 1 }).await
+}
+
+/// Waits until the records reflect the log, and legal holds have copied the files that they need.
+pub(crate) async fn wait_for_references(shared: &Shared, zone: ZoneId) -> Result<(), Refusal> {
+    shared.context.wait_for_consumers(zone, &[NAME, legal_holds::CONSUMER]).await
 }
 
 /// Updates the record and the index.

@@ -5,16 +5,17 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
-use service::{Forget, Target, legal_holds};
+use service::{Forget, Target};
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, ZoneId};
 
+use crate::consumer::wait_for_references;
 use crate::index::{self, Entry};
 use crate::record::{Record, Reference};
 use crate::shared::{File, Shared, not_found};
 use crate::storage::{AREAS, DUE_MARKERS};
 use crate::sweeper::{self, CONCURRENT_REVIEWS_MAX};
-use crate::{consumer, removal, repair};
+use crate::{losses, removal, repair};
 
 pub(crate) async fn forget(shared: &Arc<Shared>, request: &Forget) -> Result<(), Refusal> {
     let Forget { zone, tenant, target, .. } = request;
@@ -41,6 +42,8 @@ pub(crate) async fn forget_tenant(shared: &Shared, tenant: &TenantId) -> Result<
 pub(crate) async fn purge(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refusal> {
     let Some(storage) = shared.existing_storage(zone).await? else { return Ok(()) };
     wait_for_references(shared, zone).await?;
+    // A failure must not delay the removal of other files.
+    let detached = Box::pin(losses::detach_files(shared, zone)).await;
     for tenant in sweeper::tenants_with_media(shared).await {
         if tenant.zone == zone {
             Box::pin(removal::review_deferred(shared, &tenant.id)).await?;
@@ -57,12 +60,7 @@ pub(crate) async fn purge(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refu
         }
     }
     shared.repair_requested.notify_one();
-    Ok(())
-}
-
-/// Waits until the records reflect the log, and legal holds have copied the files that they need.
-async fn wait_for_references(shared: &Shared, zone: ZoneId) -> Result<(), Refusal> {
-    shared.context.wait_for_consumers(zone, &[consumer::NAME, legal_holds::CONSUMER]).await
+    detached
 }
 
 /// Deletes the entry last, so that a later call resumes an unfinished removal.

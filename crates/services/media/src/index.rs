@@ -28,7 +28,7 @@ const CONCURRENT_TABLES_MAX: usize = 8;
 pub(crate) struct Entry {
     pub(crate) file: File,
     target: Target,
-    seq: Option<u64>,
+    pub(crate) seq: Option<u64>,
 }
 
 impl Entry {

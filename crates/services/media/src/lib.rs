@@ -20,6 +20,7 @@ mod id;
 mod index;
 mod inspect;
 pub mod inventory;
+mod losses;
 mod name;
 mod pipeline;
 mod quota;

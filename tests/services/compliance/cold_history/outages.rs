@@ -139,3 +139,45 @@ async fn accepting_the_loss_of_objects_unblocks_pages_erasures_and_purges() {
     until_state(&olga, &erasure, "purged").await;
     markers::assert_absent(mesh.dir(), &HIDDEN[2..], "filler");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cold-history"]
+async fn a_lost_message_leaves_no_file_and_no_pin_and_is_a_gap_in_a_hold() {
+    let mut mesh = Mesh::in_world(&with_cold_history(&load_world("one-region")));
+    let olga = officer(&mesh);
+    let id = olga.create_group(json!({"name": "files", "members": []})).await;
+    let post_file = async |content: &str| {
+        let file = olga.upload(content.as_bytes()).await;
+        olga.send_fields(&id, json!({"body": "file", "attachments": [{"media_id": file}]})).await;
+    };
+    post_file("zqlostfile").await;
+    let pin = format!("/v1/conversations/{id}/pins/1");
+    olga.request_ok("PUT", &pin, Value::Null).await;
+    fill(&olga, &id, &vec!["filler"; MESSAGES]).await;
+    post_file("zqkeptfile").await;
+    mesh.purge("eu");
+    mesh.stop();
+    fs::remove_file(files(&folder(&mesh, EU)).remove(0)).unwrap();
+    mesh.start();
+    let olga = officer(&mesh);
+    let hold =
+        olga.start_job("legal_hold", json!({"name": "case", "conversation_ids": [id]})).await;
+
+    mesh.run_ok(&["admin", "purge", "--zone", "eu", "--accept-loss", &id]);
+    let media = mesh.dir().join(EU).join("services/media");
+    markers::assert_present(&media, &["zqlostfile", "zqkeptfile"]);
+    olga.request_ok("DELETE", &pin, Value::Null).await;
+    let pins = olga.get(&format!("/v1/groups/{id}")).await["pins"].take();
+    assert!(pins.as_array().is_none_or(Vec::is_empty), "{pins}");
+    olga.until_job(&hold, "active").await;
+    let manifest = copy_of(&olga, &hold).await.manifest;
+    assert_eq!(manifest["gaps"][0]["first_ver"], 2, "{manifest}");
+
+    olga.request_ok("DELETE", &hold, Value::Null).await;
+    eventually("a purge after the release of the hold", || async {
+        mesh.purge("eu");
+        markers::find(&media, &["zqlostfile"]).is_empty().then_some(())
+    })
+    .await;
+    markers::assert_present(&media, &["zqkeptfile"]);
+}

@@ -48,7 +48,7 @@ impl Originals<'_> {
                 batch.push(&self.shared.context.world, self.tenant, &change);
                 self.vault.write(self.id, Source::Log, batch).await?;
             } else {
-                self.write_gap(sent_ver, sent_ver).await?;
+                self.vault.write_gap(self.id, sent_ver, sent_ver).await?;
             }
         }
         Ok(())
@@ -68,7 +68,7 @@ impl Originals<'_> {
                 } else if let Event::Expired(expired) = &change.event
                     && expired.after_ver < self.since_ver
                 {
-                    self.write_gap(expired.after_ver + 1, self.since_ver).await?;
+                    self.vault.write_gap(self.id, expired.after_ver + 1, self.since_ver).await?;
                     &expired.detached
                 } else {
                     continue;
@@ -110,10 +110,5 @@ impl Originals<'_> {
         let Some(Ok(frame)) = row.map(LogFrame::from_row) else { return Ok(None) };
         let change = frame.changes.iter().find(|it| it.conversation == self.id && it.ver == ver);
         Ok(change.map(|change| change.clone().into_change()))
-    }
-
-    async fn write_gap(&self, first_ver: u64, last_ver: u64) -> Result<(), Refusal> {
-        let batch = Batch { vers: [first_ver, last_ver].into(), ..Batch::default() };
-        self.vault.write(self.id, Source::Replaced, batch).await
     }
 }

@@ -18,7 +18,8 @@ pub(crate) enum Source {
     Snapshot,
     /// Messages as they were when the consumer found that the log had expired.
     Rebuilt,
-    /// No records. Marks messages whose state at the join of a held user could not be recovered.
+    /// No records. Marks messages that were lost, or whose state at the join of a held user could
+    /// not be recovered.
     Replaced,
 }
 

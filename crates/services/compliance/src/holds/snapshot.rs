@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use service::losses;
 use wire::change::StreamPosition;
 use wire::command::{Answer, Query, Refusal, View};
 use wire::{ConversationId, TenantId, UserId};
@@ -48,6 +49,15 @@ pub(super) async fn complete(
             let mut batch = Batch::default();
             page.iter().for_each(|change| batch.push(&shared.context.world, tenant, change));
             vault.write(id, Source::Snapshot, batch).await?;
+            let placeholders = page.iter().filter(|change| {
+                change.event.message().is_some_and(|it| it.is_deleted() && it.sender.is_erased())
+            });
+            let vers: Vec<u64> = placeholders.map(|change| change.ver).collect();
+            if let Some((&first, &last)) = vers.first().zip(vers.last())
+                && has_lost_messages(shared, tenant, id).await?
+            {
+                vault.write_gap(id, first, last).await?;
+            }
             if !history.is_at_end() {
                 entry.snapshot_after = page.last().map(|change| change.ver);
                 index::write(shared, tenant, hold, id, entry).await?;
@@ -60,4 +70,14 @@ pub(super) async fn complete(
         }
     }
     index::write(shared, tenant, hold, id, Entry { snapshot_after: None, ..entry }).await
+}
+
+/// The placeholder of a lost message looks like the deleted message of an erased user.
+async fn has_lost_messages(
+    shared: &Shared,
+    tenant: &TenantId,
+    id: ConversationId,
+) -> Result<bool, Refusal> {
+    let losses = losses::list(&shared.context, tenant).await?;
+    Ok(losses.iter().any(|loss| loss.conversation == Some(id)))
 }

@@ -88,6 +88,17 @@ impl<'a> Vault<'a> {
         Ok(())
     }
 
+    /// Records that the original content of these changes is missing.
+    pub(super) async fn write_gap(
+        &self,
+        id: ConversationId,
+        first_ver: u64,
+        last_ver: u64,
+    ) -> Result<(), Refusal> {
+        let batch = Batch { vers: [first_ver, last_ver].into(), ..Batch::default() };
+        self.write(id, Source::Replaced, batch).await
+    }
+
     /// Copies a file from the media service. Returns `false` if that no longer has it.
     pub(super) async fn copy_file(&self, media_id: &str) -> Result<bool, Refusal> {
         Box::pin(self.put(&format!("files/{media_id}"), Content::File { media_id })).await

@@ -4,6 +4,7 @@
 use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
 use service::decisions::{Action, Decision, Entry};
+use service::losses;
 use wire::Era;
 use wire::command::{Answer, Query, Refusal};
 
@@ -26,7 +27,8 @@ impl Replay<'_> {
         let mut entries = self.prepare(markers, 0).await?;
         entries.retain(|entry| entry.ts_ms >= done_ms || is_timeless(entry));
         let (grace, mut lost) = (Grace::new(shared, tenant), Vec::new());
-        if !grace.has_started(&ErasureId::of_tenant(tenant)).await? {
+        let is_erased = grace.has_started(&ErasureId::of_tenant(tenant)).await?;
+        if !is_erased {
             for batch in entries.chunks(CONCURRENCY) {
                 let checks: Vec<_> = batch.iter().map(|entry| self.may_be_lost(entry)).collect();
                 for (entry, is_lost) in batch.iter().zip(try_join_all(checks).await?) {
@@ -35,6 +37,10 @@ impl Replay<'_> {
             }
         }
         let skipped = self.apply_all(&lost).await?;
+        if !is_erased {
+            // This lets purges remove files, so it follows the repeated holds.
+            losses::record(&shared.context, tenant, None).await?;
+        }
         Box::pin(retention::pause(shared, tenant)).await?;
         grace.restart().await?;
         tracing::info!(%tenant, ?skipped, "repeated the decisions after a loss");
