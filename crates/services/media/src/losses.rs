@@ -12,6 +12,7 @@ use wire::command::Refusal;
 use wire::{ConversationId, Durability, ErrorCode, TenantId, ZoneId};
 
 use crate::index::{self, Entry};
+use crate::record::{Record, Reference};
 use crate::shared::{File, Shared};
 use crate::sweeper::CONCURRENT_REVIEWS_MAX;
 use crate::{access, consumer, repair};
@@ -30,11 +31,39 @@ struct Dangling {
 pub(crate) async fn detach_files(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refusal> {
     let mut outcome = Ok(());
     for tenant in &shared.context.tenants_with_table(zone, losses::TABLE).await? {
-        for loss in losses::list(&shared.context, tenant).await? {
+        for loss in unhandled(shared, tenant).await? {
             outcome = outcome.and(Box::pin(handle(shared, zone, tenant, loss)).await);
         }
     }
     outcome
+}
+
+/// Returns the losses that may still have references in this region.
+pub(crate) async fn unhandled(shared: &Shared, tenant: &TenantId) -> Result<Vec<Loss>, Refusal> {
+    let (handled, mut unhandled) = (shared.context.table(tenant, HANDLED), Vec::new());
+    for loss in losses::list(&shared.context, tenant).await? {
+        if handled.get(&key(shared, loss)).await? != Some(loss.accepted_ms) {
+            unhandled.push(loss);
+        }
+    }
+    Ok(unhandled)
+}
+
+/// Like [`Record::is_posted`], but does not count the messages that are among the `losses`.
+pub(crate) async fn is_posted(
+    file: &File,
+    record: &Record,
+    losses: &[Loss],
+) -> Result<bool, Refusal> {
+    for reference in record.references.values() {
+        let Reference::Posted { conversation, seq } = *reference else { continue };
+        let may_be_lost =
+            losses.iter().any(|it| it.conversation.is_none_or(|id| id == conversation));
+        if !may_be_lost || !Box::pin(access::is_gone(file, conversation, seq)).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 async fn handle(
@@ -43,11 +72,6 @@ async fn handle(
     tenant: &TenantId,
     loss: Loss,
 ) -> Result<(), Refusal> {
-    let handled = shared.context.table(tenant, HANDLED);
-    let key = format!("{}/{}", shared.context.node.region.0, loss.key());
-    if handled.get(&key).await? == Some(loss.accepted_ms) {
-        return Ok(());
-    }
     Box::pin(index::rebuild(shared, zone, tenant)).await?;
     let conversations = match loss.conversation {
         Some(id) => BTreeSet::from([id]),
@@ -75,7 +99,14 @@ async fn handle(
             Box::pin(consumer::detach(file, conversation, seq)).await?;
         }
     }
-    if is_complete { handled.put(&key, &loss.accepted_ms).await } else { Ok(()) }
+    if is_complete {
+        shared.context.table(tenant, HANDLED).put(&key(shared, loss), &loss.accepted_ms).await?;
+    }
+    Ok(())
+}
+
+fn key(shared: &Shared, loss: Loss) -> String {
+    format!("{}/{}", shared.context.node.region.0, loss.key())
 }
 
 async fn conversations_with_files(

@@ -172,6 +172,9 @@ async fn a_lost_message_leaves_no_file_and_no_pin_and_is_a_gap_in_a_hold() {
     olga.until_job(&hold, "active").await;
     let manifest = copy_of(&olga, &hold).await.manifest;
     assert_eq!(manifest["gaps"][0]["first_ver"], 2, "{manifest}");
+    let takeout = olga.start_job("takeout", json!({"user_id": "olga"})).await;
+    let manifest = download(&olga, &takeout).await.manifest;
+    assert_eq!(manifest["unposted_files"].as_object().unwrap().len(), 1, "{manifest}");
 
     olga.request_ok("DELETE", &hold, Value::Null).await;
     eventually("a purge after the release of the hold", || async {
