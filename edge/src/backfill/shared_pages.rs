@@ -228,7 +228,7 @@ async fn cache_put(
     let state =
         backfills.region.state(tenant).filter(|_| !is_empty && may_store_here(backfills, key));
     if let Some(state) = state {
-        // A cached reply needs no request ID, and earlier releases write 0 there.
+        // A cached reply needs no request ID, so that field carries `text_ver`.
         let rid = text_ver.unwrap_or(0);
         let bytes = FromOwner::Reply { rid, result: Ok(answer.clone()) }.to_bytes();
         // If this fails, other edges query the home.

@@ -53,15 +53,6 @@ struct Transfer {
     finished: BTreeSet<ZoneId>,
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Request {
-    /// Applies to the whole zone of the call's tenant.
-    Zone(BlindedClaim),
-    /// Sent by earlier builds during a rolling upgrade.
-    Tenant { tenant: TenantId, claim: Claim },
-}
-
 /// Makes the first attempt, and stores the claim if another is needed.
 pub(crate) async fn begin(recipient: &Recipient, claim: Claim) -> Result<(), Refusal> {
     let mut transfer = Transfer { claim, finished: BTreeSet::new() };
@@ -85,18 +76,11 @@ pub(crate) async fn retry(recipient: &Recipient, now_ms: u64) -> Result<(), Refu
     retrying(|| store(recipient, &attempted, &unfinished)).await
 }
 
-/// Handles [`PUSH_TRANSFER`].
+/// Handles [`PUSH_TRANSFER`], which applies to the whole zone of the call's tenant.
 pub(crate) async fn serve(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
-    let request: Request = call.json().await?;
-    match request {
-        Request::Zone(claim) => {
-            let tenants = tenants_in_zone_of(context, &call.head.tenant).await?;
-            apply(context, &tenants, &claim).await?;
-        }
-        Request::Tenant { tenant, claim } => {
-            apply(context, &[tenant], &BlindedClaim::new(claim)).await?;
-        }
-    }
+    let claim: BlindedClaim = call.json().await?;
+    let tenants = tenants_in_zone_of(context, &call.head.tenant).await?;
+    apply(context, &tenants, &claim).await?;
     Ok(Reply::empty())
 }
 

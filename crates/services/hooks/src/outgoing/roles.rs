@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
 use service::decisions::Revocation;
 use service::{Call, Reply};
 use tasks::clock::unix_ms;
@@ -13,43 +12,22 @@ use super::Outgoing;
 use super::subscriptions::{COPY_TTL, Presented, State, Subscription};
 use crate::{record, takeovers};
 
-#[derive(Clone, Copy, Deserialize)]
-#[serde(untagged)]
-enum Report {
-    Token(Presented),
-    /// Edges of earlier builds report a time of issue only if the token has the role.
-    AdminIssuedMs(Option<u64>),
-}
-
-impl Report {
-    fn token(self) -> Presented {
-        match self {
-            Self::Token(token) => token,
-            Self::AdminIssuedMs(ms) => Presented {
-                issued_ms: ms.unwrap_or_else(unix_ms),
-                lacks_role: ms.is_none(),
-                seen_ms: None,
-            },
-        }
-    }
-}
-
 impl Outgoing {
     /// Applies an edge's report. This operation has no public route.
     pub(crate) async fn note_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
-        let reported: BTreeMap<UserId, Report> = call.json().await?;
+        let reported: BTreeMap<UserId, Presented> = call.json().await?;
         let tenant = &call.head.tenant;
         let active = self.subscriptions.active(tenant, unix_ms()).await?.unwrap_or_default();
-        for (user, report) in &reported {
+        for (user, token) in &reported {
             let copies: Vec<&Subscription> =
                 active.tenant_wide_with_expired().filter(|it| it.owner == *user).collect();
             if !copies.is_empty() {
-                Box::pin(self.note_role(tenant, user, report.token(), &copies)).await?;
+                Box::pin(self.note_role(tenant, user, *token, &copies)).await?;
             }
         }
         // A failure here must not delay a demotion, so it comes last.
-        for (user, report) in &reported {
-            if !report.token().lacks_role {
+        for (user, token) in &reported {
+            if !token.lacks_role {
                 Box::pin(takeovers::complete(&self.context, tenant, user)).await?;
             }
         }

@@ -29,8 +29,8 @@ const SOURCES_MAX: usize = 16;
 struct Report {
     #[serde(flatten)]
     claim: EmailClaim,
-    /// A hash of the token's issuer, client and `email` scope. Earlier builds omit it.
-    source: Option<u32>,
+    /// A hash of the token's issuer, client and `email` scope.
+    source: u32,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -63,8 +63,8 @@ impl Subscriber {
 
     /// Applies a token that has the claim.
     fn confirm(&mut self, Report { claim, source }: &Report, url: &str, now_ms: u64) {
-        if let Some(source) = source.filter(|it| !self.sources.contains(it)) {
-            self.sources.insert(0, source);
+        if !self.sources.contains(source) {
+            self.sources.insert(0, *source);
             self.sources.truncate(SOURCES_MAX);
         }
         if self.claim.as_ref().is_none_or(|stored| stored.issued_ms <= claim.issued_ms) {
@@ -78,12 +78,11 @@ impl Subscriber {
     /// source used to supply one, because the user's other applications may never request it.
     fn withdraw(&mut self, Report { claim, source }: &Report) {
         let Some(stored) = self.claim.as_mut().filter(|it| it.address.is_some()) else { return };
-        let is_expected =
-            self.sources.is_empty() || source.is_some_and(|it| self.sources.contains(&it));
+        let is_expected = self.sources.is_empty() || self.sources.contains(source);
         if is_expected && stored.issued_ms < claim.issued_ms {
             *stored = EmailClaim { address: None, issued_ms: claim.issued_ms };
             // A client that has lost the claim for good must not keep overruling the others.
-            self.sources.retain(|it| Some(*it) != *source);
+            self.sources.retain(|it| it != source);
         }
     }
 
@@ -112,7 +111,6 @@ pub(crate) async fn note_claims(shared: &Arc<Shared>, mut call: Call) -> Result<
     struct Body {
         claims: Vec<(UserId, Report)>,
         /// The tokens without the claim.
-        #[serde(default)]
         absent: Vec<(UserId, Report)>,
     }
     let Body { claims, absent } = call.json().await?;
@@ -247,7 +245,7 @@ mod tests {
             (phone, 60, false, true),
         ] {
             let address = has_claim.then(|| "bob@example.org".to_owned());
-            let report = Report { claim: EmailClaim { address, issued_ms }, source: Some(source) };
+            let report = Report { claim: EmailClaim { address, issued_ms }, source };
             if has_claim {
                 bob.confirm(&report, "", 0);
             } else {
