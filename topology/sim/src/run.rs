@@ -250,7 +250,6 @@ impl<'a> Run<'a> {
         self.converge()?;
         self.check_presence()?;
         self.evaluate(VerdictInputs {
-            population: &population,
             conversations: &conversations,
             invitations: &invitations,
             spans,
@@ -426,7 +425,7 @@ impl<'a> Run<'a> {
     }
 
     fn evaluate(&mut self, verdict: VerdictInputs<'_>) -> anyhow::Result<Outcome> {
-        let VerdictInputs { population, conversations, invitations, spans, origin } = verdict;
+        let VerdictInputs { conversations, invitations, spans, origin } = verdict;
         let world = Arc::clone(&self.cluster.world);
         let (logs, frames, annotations) =
             verdict::read_logs(&mut self.cluster, &world, conversations)?;
@@ -437,7 +436,6 @@ impl<'a> Run<'a> {
             cluster: &self.cluster,
             ledger: &self.ledger,
             observer: &self.observer,
-            population,
             conversations,
             logs: &logs,
             frames: &frames,
@@ -456,7 +454,6 @@ impl<'a> Run<'a> {
 }
 
 struct VerdictInputs<'a> {
-    population: &'a Population,
     conversations: &'a [SimConversation],
     invitations: &'a Invitations,
     spans: Vec<(Fault, Duration, Duration)>,

@@ -32,7 +32,6 @@ use crate::panics;
 use crate::salvage;
 use crate::scenario::Scenario;
 use crate::workload::operations::Invitations;
-use crate::workload::population::Population;
 use crate::workload::{SimConversation, marker};
 
 /// Maximum number of tasks on one node. Scenarios have few clients, so more indicates a leak.
@@ -61,7 +60,6 @@ pub struct Evidence<'a> {
     pub ledger: &'a Ledger,
     /// The recovery measurements.
     pub observer: &'a Observer,
-    pub population: &'a Population,
     pub conversations: &'a [SimConversation],
     /// The history of each conversation, from the store.
     pub logs: &'a Logs,

@@ -376,12 +376,6 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    /// Returns the peer's id.
-    #[must_use]
-    pub fn peer(&self) -> &NodeId {
-        &self.shared.peer
-    }
-
     /// Receives the next frame, or `None` once the peer has finished the stream. Cancel safe. A
     /// frame may share its allocation with adjacent frames, so copy any data that you retain.
     ///

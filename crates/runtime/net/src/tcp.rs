@@ -33,15 +33,6 @@ impl Stream {
     pub fn boxed(io: impl Io) -> Self {
         Self(Inner::Boxed(Box::new(io)))
     }
-
-    /// Returns the underlying OS socket, if there is one, for access to socket options.
-    #[must_use]
-    pub fn as_tcp(&self) -> Option<&TcpStream> {
-        match &self.0 {
-            Inner::Tcp(stream) => Some(stream),
-            Inner::Boxed(_) => None,
-        }
-    }
 }
 
 impl From<TcpStream> for Stream {
@@ -197,17 +188,21 @@ impl std::fmt::Debug for Listener {
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+    use super::{Inner, Stream, TcpStream};
     use crate::{Net, OsNet};
+
+    fn socket(stream: &Stream) -> &TcpStream {
+        let Inner::Tcp(socket) = &stream.0 else { panic!("not an OS socket") };
+        socket
+    }
 
     #[tokio::test]
     async fn a_real_stream_carries_bytes_and_has_nodelay_set() {
         let mut listener = OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let mut near = OsNet.connect(listener.local_addr().unwrap()).await.unwrap();
         let (mut far, from) = listener.accept().await.unwrap();
-        assert_eq!(from, near.as_tcp().unwrap().local_addr().unwrap());
-        assert!(
-            near.as_tcp().unwrap().nodelay().unwrap() && far.as_tcp().unwrap().nodelay().unwrap()
-        );
+        assert_eq!(from, socket(&near).local_addr().unwrap());
+        assert!(socket(&near).nodelay().unwrap() && socket(&far).nodelay().unwrap());
         near.write_all(b"hello").await.unwrap();
         let mut got = [0; 5];
         far.read_exact(&mut got).await.unwrap();

@@ -88,7 +88,6 @@ use self::region_replica::{RegionReplica, Scope, Shared};
 use self::replicated::Replicated;
 use self::settle::LossyZone;
 use self::startup::Startup;
-use crate::cell::Table;
 use crate::contract::{Bulk, Store, StoreError};
 use crate::quorum::{ConditionalWrites, Coordinator, ZoneCells};
 
@@ -396,15 +395,6 @@ impl Embedded {
     #[must_use]
     pub fn status(&self, region: RegionId) -> RegionState {
         self.shared.replica(region).map_or(RegionState::Closed, RegionReplica::state)
-    }
-
-    /// Returns the size on disk of each table of a region's replica, in bytes. Data that is only in
-    /// journals is not counted. Returns `None` if the replica is not open.
-    #[must_use]
-    pub fn table_bytes(&self, region: RegionId) -> Option<BTreeMap<&'static str, u64>> {
-        let engine = self.shared.replica(region)?.engine().ok()?;
-        let bytes = |table: Table| (table.name(), engine.table(table).disk_space());
-        Some(Table::ALL.into_iter().map(bytes).collect())
     }
 
     /// Writes all submitted data and closes all replicas. Blocks until done.

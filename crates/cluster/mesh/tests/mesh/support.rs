@@ -3,7 +3,7 @@
 //! A `start_paused` test runs on an in-memory network, and a `multi_thread` test on loopback
 //! sockets.
 
-#![allow(dead_code, unreachable_pub)]
+#![allow(unreachable_pub)]
 
 use std::net::SocketAddr;
 use std::sync::Arc;
