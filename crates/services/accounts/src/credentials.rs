@@ -20,11 +20,6 @@ const COMMON_PASSWORDS: &str = include_str!("common-passwords.txt");
 /// characters.
 const FOLDED_CHARS_MAX: usize = 8 * DISPLAY_NAME_BYTES;
 
-/// Returns 128 random bits in hex.
-pub(crate) fn new_secret() -> String {
-    format!("{:032x}", rand::random::<u128>())
-}
-
 /// Returns a hash of 32 hex digits. Random secrets need neither a salt nor a slow hash.
 pub(crate) fn digest(text: &str) -> String {
     HEXLOWER.encode(&ring::digest::digest(&SHA256, text.as_bytes()).as_ref()[..16])

@@ -19,7 +19,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, Subject, UserId};
 
 use crate::account::Grantor;
-use crate::credentials::{digest, new_secret};
+use crate::credentials::digest;
 use crate::grantors::Admin;
 use crate::tables::{Accounts, INVITATIONS, Page};
 
@@ -75,7 +75,7 @@ impl Accounts<'_> {
         let max_uses = bounded("max_uses", max_uses.unwrap_or(1), INVITATION_USES_MAX)?;
         let ttl_s = bounded("ttl_s", ttl_s.unwrap_or(TTL_S_DEFAULT), INVITATION_TTL_S_MAX)?;
         let invitation = Invitation::new(Some(self.grantor(&admin).await?), max_uses, ttl_s);
-        let code = new_secret();
+        let code = service::random_hex();
         let invitation_id = digest(&code);
         let detail = json!({"invitation_id": invitation_id, "max_uses": max_uses});
         let store = self.store_invitation(&invitation_id, &invitation);
@@ -136,7 +136,7 @@ impl Accounts<'_> {
         if Targets::load(self.context, self.tenant).await?.has_tenant {
             return Err(Refusal::new(ErrorCode::Erased, "this tenant awaits its erasure"));
         }
-        let code = new_secret();
+        let code = service::random_hex();
         let id = digest(&code);
         let mut replaced = None;
         let replace = |staff: &mut Staff, admins: &[UserId]| {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use wire::revocation::{Cutoffs, Issued};
 use wire::{DeviceId, RegionId, Subject};
 
-use crate::credentials::{digest, new_secret};
+use crate::credentials::digest;
 
 /// A replaced token still works for this long, for other tabs and lost responses.
 const GRACE_MS: u64 = 30_000;
@@ -63,7 +63,7 @@ impl Login {
             region,
             started_ms,
             refreshed_ms: started_ms,
-            key: new_secret(),
+            key: service::random_hex(),
             generation: 0,
             replaced: Vec::new(),
         }

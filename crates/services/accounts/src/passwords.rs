@@ -13,7 +13,7 @@ use wire::command::Refusal;
 use wire::{ErrorCode, Subject, UserId};
 
 use crate::account::{Account, FollowUp, ResetCode};
-use crate::credentials::{check_password, digest, name_key, new_secret};
+use crate::credentials::{check_password, digest, name_key};
 use crate::grantors::Admin;
 use crate::guessing::{Attempts, Guess, address_of};
 use crate::hashing::Hasher;
@@ -90,7 +90,7 @@ impl Accounts<'_> {
         let by = admin.map(|admin| admin.actor.user);
         self.audit(unix_ms(), by.as_ref(), "account.reset", json!({"user_id": user})).await?;
         let subject = self.subject(user);
-        let code = format!("{subject}-{}", new_secret());
+        let code = format!("{subject}-{}", service::random_hex());
         let store = |account: &mut Account| {
             let created_ms = account.tick(unix_ms());
             account.reset =

@@ -18,7 +18,6 @@ use wire::service::CallHead;
 use wire::{Subject, UserId, ZoneId};
 
 use crate::account::Account;
-use crate::credentials::new_secret;
 use crate::tables::Accounts;
 
 const TABLE: &str = "accounts/role-changes";
@@ -81,7 +80,7 @@ async fn retry<T, F: Future<Output = Result<T, Refusal>>>(attempt: impl Fn() -> 
 impl Accounts<'_> {
     /// Stores an intent, and returns its key.
     pub(crate) async fn begin_role_change(&self, user: &UserId) -> Result<String, Refusal> {
-        let key = new_secret();
+        let key = service::random_hex();
         let intent = Intent { subject: self.subject(user), created_ms: unix_ms() };
         self.intents().put(&key, &intent).await?;
         Ok(key)

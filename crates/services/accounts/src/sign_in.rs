@@ -18,7 +18,7 @@ use wire::revocation::Cutoffs;
 use wire::service::LoginGrant;
 
 use crate::account::Account;
-use crate::credentials::{digest, name_key, new_secret};
+use crate::credentials::{digest, name_key};
 use crate::guessing::{Attempts, Guess, address_of, count_failure};
 use crate::login::{Login, RefreshToken};
 use crate::tables::Accounts;
@@ -61,7 +61,7 @@ impl Accounts<'_> {
         // A revocation covers the rest of its second, and its edge may have a faster clock.
         let cutoffs = standing.cutoffs.as_ref();
         let valid_from_ms = cutoffs.map_or(0, |cutoffs| cutoffs.valid_from_ms(&device));
-        let secret = new_secret();
+        let secret = service::random_hex();
         let add = |account: &mut Account| {
             if account.password != hash {
                 return Err(wrong());

@@ -181,6 +181,11 @@ pub fn bad_request(message: impl ToString) -> Refusal {
     Refusal::new(ErrorCode::BadRequest, message.to_string())
 }
 
+/// Returns the error for an answer that does not match the query or command.
+pub fn unexpected_answer() -> Refusal {
+    Refusal::new(ErrorCode::Internal, "unexpected response from a conversation's owner")
+}
+
 fn invalid_request(part: &str, reason: impl ToString) -> Refusal {
     bad_request(format!("invalid {part}: {}", truncate_middle(&reason.to_string())))
 }

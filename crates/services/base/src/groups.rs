@@ -22,6 +22,7 @@ use wire::directory::{Catalog, group_key};
 use wire::limits::AUTO_JOIN_GROUPS;
 use wire::{ConversationId, Epoch, ErrorCode, TenantId};
 
+use crate::call::unexpected_answer;
 use crate::context::ServiceContext;
 
 /// Maximum number of a frame's groups that are refreshed concurrently.
@@ -119,7 +120,7 @@ pub(crate) async fn refresh(
     let query = Query::Listing { is_admin: true };
     let view = match context.query(id, Some(Actor::app(tenant.clone())), query).await {
         Ok(Answer::View { view, .. }) => view,
-        Ok(_) => return Err(unexpected()),
+        Ok(_) => return Err(unexpected_answer()),
         // The group or its tenant was erased.
         Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(()),
         Err(refusal) => return Err(refusal),
@@ -189,8 +190,4 @@ async fn note(
 
 fn no_tenant() -> Refusal {
     Refusal::new(ErrorCode::NotFound, "no such tenant")
-}
-
-fn unexpected() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "unexpected response from a conversation's owner")
 }

@@ -68,7 +68,7 @@ mod worker;
 use std::sync::Arc;
 
 pub use cache::Cache;
-pub use call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request};
+pub use call::{Call, Forget, Forgotten, Handler, Reply, Target, bad_request, unexpected_answer};
 pub use client::ServiceClient;
 pub use consumer::{
     Consumer, ConsumerContext, ConsumerError, Consumers, Done, TailedFrame, follow,
@@ -89,6 +89,12 @@ pub use worker::Worker;
 /// A write to this table requests a rebuild of the search indexes. The log delivers it to every node,
 /// including nodes that are currently down.
 pub const SEARCH_REBUILD_TABLE: &str = "search/rebuild";
+
+/// Returns 128 cryptographically secure random bits in hex, for IDs and secrets.
+#[must_use]
+pub fn random_hex() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
 
 /// A started service: the consumers and the call handler that its node must run.
 #[derive(Default)]

@@ -9,6 +9,7 @@ use wire::command::{Actor, Answer, Command, MeshCommand, Query, Refusal, UserCom
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
 use crate::bots;
+use crate::call::unexpected_answer;
 use crate::context::ServiceContext;
 use crate::suspensions::Barred;
 
@@ -48,7 +49,7 @@ impl Succession<'_> {
         let query = Query::Successors { if_owner: true };
         let answer = unless_gone(self.context.query(id, Some(self.actor.clone()), query).await)?;
         let Some(answer) = answer else { return Ok(None) };
-        let Answer::Successors(mut users) = answer else { return Err(unexpected()) };
+        let Answer::Successors(mut users) = answer else { return Err(unexpected_answer()) };
         if users.is_empty() {
             return Ok(None);
         }
@@ -107,7 +108,7 @@ impl Succession<'_> {
             let query = Query::Inbox { after, limit: 0 };
             let answer = self.context.query(stream, Some(self.actor.clone()), query).await;
             let Some(answer) = unless_gone(answer)? else { return Ok(groups) };
-            let Answer::Inbox { lines, next, .. } = answer else { return Err(unexpected()) };
+            let Answer::Inbox { lines, next, .. } = answer else { return Err(unexpected_answer()) };
             groups.extend(
                 lines.iter().map(|line| line.conversation).filter(|id| id.kind.has_roles()),
             );
@@ -150,11 +151,11 @@ pub async fn remove_deleted_bots(
 ) -> Result<(), Refusal> {
     let table = context.table(tenant, bots::TABLE);
     // Members are sorted by id, so the bots directly follow their prefix.
-    let mut members_after = Some(UserId::new(UserId::BOT_PREFIX).map_err(|_| unexpected())?);
+    let mut members_after = Some(UserId::new(UserId::BOT_PREFIX).map_err(|_| unexpected_answer())?);
     while members_after.is_some() {
         let query = Query::Details { members_after };
         let answer = context.query(id, Some(Actor::app(tenant.clone())), query).await?;
-        let Answer::View { view, .. } = answer else { return Err(unexpected()) };
+        let Answer::View { view, .. } = answer else { return Err(unexpected_answer()) };
         for member in &view.members {
             let user = &member.user_id;
             if user.is_bot()
@@ -181,8 +182,4 @@ fn unless_gone(answer: Result<Answer, Refusal>) -> Result<Option<Answer>, Refusa
         Err(refusal) if gone.contains(&refusal.code) => Ok(None),
         answer => answer.map(Some),
     }
-}
-
-fn unexpected() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "unexpected response from a conversation's owner")
 }

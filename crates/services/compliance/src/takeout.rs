@@ -255,7 +255,3 @@ fn checksums_key(archive_key: &str) -> String {
 fn latest_key(user: &Subject) -> String {
     format!("latest/{user}")
 }
-
-fn random_hex() -> String {
-    format!("{:032x}", rand::random::<u128>())
-}

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use image::ImageFormat;
 use objects::{Storage, Writer};
-use service::Body;
+use service::{Body, random_hex};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use wire::client::media::CreateMedia;
@@ -25,7 +25,7 @@ use crate::inspect::image::{Bounds, Prepared, TooLarge};
 use crate::inspect::{self, HEAD_BYTES, OPAQUE};
 use crate::name::stored_disposition;
 use crate::record::{Content, ImageInfo, Reason, Record, State};
-use crate::shared::{File, random_hex};
+use crate::shared::File;
 use crate::ticket::Variant;
 use crate::{quota, removal, replicas, scanner};
 

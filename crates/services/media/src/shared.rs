@@ -226,10 +226,6 @@ pub(crate) fn unavailable() -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, "no region that stores the file responds; try again")
 }
 
-pub(crate) fn random_hex() -> String {
-    format!("{:032x}", rand::random::<u128>())
-}
-
 pub(crate) fn cutoff_ms(age_s: u32) -> u64 {
     tasks::clock::unix_ms().saturating_sub(u64::from(age_s) * 1000)
 }

@@ -8,11 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use service::succession::Succession;
+use service::unexpected_answer;
 use tokio::time::{Instant, sleep};
 use wire::change::Event;
 use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, ScrubTarget};
 use wire::limits::{CHANNEL_SEGMENTS, HISTORY_PAGE_MAX};
-use wire::{ConversationId, ConversationKind, ErrorCode, ShardId, TenantId, UserId};
+use wire::{ConversationId, ConversationKind, ShardId, TenantId, UserId};
 
 use super::gate::StoreState;
 use crate::Shared;
@@ -182,7 +183,7 @@ impl Walk<'_> {
                 MeshCommand::Scrub { target: target.clone(), cursor, barred: barred.clone() };
             let Some(answer) = self.command(id, command).await? else { return Ok(()) };
             let Answer::Scrubbed { next, deleted, is_waiting } = answer else {
-                return Err(unexpected());
+                return Err(unexpected_answer().into());
             };
             if is_waiting {
                 require_regions(&self.shared.context, id.shard.zone)?;
@@ -210,7 +211,7 @@ impl Walk<'_> {
             let answer = found(self.shared.context.query(id, None, query).await)?;
             let Some(answer) = answer else { return Ok(count) };
             let Answer::History { messages, has_more, .. } = answer else {
-                return Err(unexpected());
+                return Err(unexpected_answer().into());
             };
             for change in &messages {
                 if let Event::Message(message) = &change.event {
@@ -254,8 +255,4 @@ fn is_counted(event: &Event, sender: &UserId) -> bool {
     let Event::Message(message) = event else { return false };
     let deleted_by = message.revision.as_ref().filter(|it| it.deleted).map(|it| &it.by);
     message.sender == *sender && deleted_by.is_none_or(UserId::is_erased)
-}
-
-fn unexpected() -> Blocked {
-    Refusal::new(ErrorCode::Internal, "unexpected response from a conversation's owner").into()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conversation::rights;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use service::{Call, Reply, bad_request};
+use service::{Call, Reply, bad_request, random_hex};
 use tasks::clock::unix_ms;
 use topology::World;
 use wire::command::Refusal;
@@ -124,7 +124,7 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         let message = format!("a tenant can have at most {HOLDS_MAX} legal holds");
         return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
     }
-    let id = format!("lgh_{:032x}", rand::random::<u128>());
+    let id = format!("lgh_{}", random_hex());
     Scope::table(shared, tenant, &id).put(Scope::KEY, &scope).await?;
     let ts_ms = unix_ms();
     let hold = Hold {

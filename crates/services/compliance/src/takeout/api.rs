@@ -12,7 +12,7 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use service::suspensions::Barred;
-use service::{Call, Reply, Table, audit, bad_request, revocations};
+use service::{Call, Reply, Table, audit, bad_request, random_hex, revocations};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::revocation::Cutoffs;
@@ -21,7 +21,7 @@ use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use super::{
     DAY_MS, ID_PREFIX, Input, Origin, Output, Phase, Takeout, checksums_key, find, latest_key,
-    prefix, random_hex, table,
+    prefix, table,
 };
 use crate::erasure_queue::{is_erased, require_tenant};
 use crate::{Shared, unknown_users};

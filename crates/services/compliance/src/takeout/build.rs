@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
-use service::Body;
+use service::{Body, random_hex};
 use tasks::clock::unix_ms;
 use wire::TenantId;
 use wire::command::Refusal;
 
 use super::html::{self, Page};
 use super::zip::{self, Zip, failed};
-use super::{Input, KEEP_MS, Output, checksums_key, hold, random_hex, user};
+use super::{Input, KEEP_MS, Output, checksums_key, hold, user};
 use crate::archive::Archive;
 use crate::{Shared, history};
 

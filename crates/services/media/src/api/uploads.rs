@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use service::{Call, Reply};
+use service::{Call, Reply, random_hex};
 use tasks::clock::unix_ms;
 use wire::ErrorCode;
 use wire::client::media::CreateMedia;
@@ -15,7 +15,7 @@ use crate::config::ScannerConfig;
 use crate::id::MediaId;
 use crate::index::Entry;
 use crate::record::{Record, State, check_declared};
-use crate::shared::{File, Shared, not_found, random_hex};
+use crate::shared::{File, Shared, not_found};
 use crate::{name, pipeline, quota, scanner};
 
 /// Time for which `complete` waits for the result of the check before it responds with `scanning`.
