@@ -71,3 +71,5 @@ pub mod sequencer;
 pub mod shard;
 pub mod trim;
 pub mod visibility;
+
+pub use redact::anonymize::{named_users, remove_user};

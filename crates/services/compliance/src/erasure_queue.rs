@@ -188,9 +188,24 @@ pub(crate) async fn is_erased(
     tenant: &TenantId,
     user: &Subject,
 ) -> Result<bool, Refusal> {
+    Ok(erased_ms(shared, tenant, user).await?.is_some())
+}
+
+/// Returns the time at which an erasure of this user took effect.
+pub(crate) async fn erased_ms(
+    shared: &Shared,
+    tenant: &TenantId,
+    user: &Subject,
+) -> Result<Option<u64>, Refusal> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Record {
+        requested_ms: u64,
+        delay_ms: u64,
+    }
     let id = ErasureId::User(user.clone());
     let records = shared.context.table(tenant, &table_name(&id));
-    Ok(records.get::<IgnoredAny>(&id.to_string()).await?.is_some())
+    Ok(records.get::<Record>(&id.to_string()).await?.map(|it| it.requested_ms + it.delay_ms))
 }
 
 /// Returns `erased` once the erasure of the whole tenant is final.

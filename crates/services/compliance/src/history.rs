@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use conversation::{named_users, remove_user};
 use service::{Body, ServiceContext};
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Query, Refusal};
@@ -46,10 +47,19 @@ impl Erasing {
         Self { tenant: tenant.clone(), users: BTreeSet::new(), conversations: BTreeSet::new() }
     }
 
-    fn hides(&self, change: &Change) -> bool {
-        let is_erased = |user| self.users.contains(&Subject::of(&self.tenant, user));
-        self.conversations.contains(&change.conversation)
-            || (!self.users.is_empty() && author(&change.event).is_some_and(is_erased))
+    /// Removes from a change what the erasures will remove from the store.
+    fn apply(&self, change: &mut Change) {
+        let is_erased = |user: &UserId| self.users.contains(&Subject::of(&self.tenant, user));
+        if self.conversations.contains(&change.conversation) {
+            change.event = Event::hidden();
+        } else if !self.users.is_empty() {
+            if author(&change.event).is_some_and(is_erased) {
+                change.event = Event::hidden();
+            }
+            for user in named_users(&change.event).into_iter().filter(is_erased) {
+                remove_user(&mut change.event, change.ver, &user);
+            }
+        }
     }
 }
 
@@ -101,9 +111,7 @@ impl History {
         }
         self.after_ver = changes.last().ok_or_else(incomplete)?.change.ver;
         let mut page: Vec<Change> = changes.into_iter().map(|it| it.change.into_change()).collect();
-        for change in page.iter_mut().filter(|change| self.erasing.hides(change)) {
-            change.event = Event::hidden();
-        }
+        page.iter_mut().for_each(|change| self.erasing.apply(change));
         Ok(Some(page))
     }
 }

@@ -39,6 +39,8 @@ async fn a_hold_before_an_erasure_keeps_its_copy_and_a_later_hold_brings_nothing
     assert_eq!(before.texts(&group), ["by ann", "by bob"]);
     assert_eq!(after.texts(&group), ["by bob"]);
     assert_eq!((before.files(), after.files()), (vec!["file of ann"], vec![]));
+    let names_ann = |copy: &Takeout| copy.entries["records.jsonl"].contains(r#""ann""#);
+    assert!(names_ann(&before) && !names_ann(&after), "{}", after.entries["records.jsonl"]);
     officer.delete(&later).await;
     assert!(!is_kept(admin.get(&erasure).await) && is_kept(officer.get(&erasure).await));
     officer.delete(&earlier).await;

@@ -73,6 +73,31 @@ async fn a_restore_repeats_a_hold_between_the_deletions_and_erasures_around_it()
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
+async fn a_restored_hold_does_not_copy_a_user_who_was_erased_before_it() {
+    use hearth_stories::erasure::{ADMIN, CONTROL, DEVICE, MARKERS, Scenario, USER};
+
+    let mut mesh = Mesh::in_world(&small_world());
+    let officer = User::with_roles(&mesh, "demo", ADMIN, &["tenant_admin", "compliance"]);
+    let token = mesh.run_ok(&["token", "--user", USER, "--device", DEVICE]);
+    let user = User::with_token(officer.edge.clone(), token.trim().to_owned());
+    let scenario = Box::pin(Scenario::plant(user, officer.clone())).await;
+    let backups = Backups::of(&mesh);
+    let erasure = scenario.erase().await;
+    let hold = officer.start_job("legal_hold", json!({"name": "books", "tenant": true})).await;
+    officer.until_job(&hold, "active").await;
+
+    mesh.kill_9();
+    backups.restore(&mesh, "global");
+    mesh.start();
+    until_state(&officer, &erasure, "hidden").await;
+    let records = copy_of(&officer, &hold).await.entries.remove("records.jsonl").unwrap();
+    assert!(records.contains(CONTROL));
+    let is_personal = |line: &&str| MARKERS.iter().any(|marker| line.contains(marker));
+    assert_eq!(records.lines().filter(is_personal).collect::<Vec<_>>(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
 async fn a_restore_repeats_cancellations_and_policies_and_restarts_every_grace_period() {
     let mut mesh = mesh_with_grace(3_600);
     let [ann, bob, admin, officer] = people(&mesh);

@@ -24,13 +24,14 @@ pub(crate) fn erased_count(event: &Event) -> u32 {
 }
 
 /// Replaces a user's id in the event of the change `ver`.
-pub(crate) fn remove_user(event: &mut Event, ver: u64, user: &UserId) {
+pub fn remove_user(event: &mut Event, ver: u64, user: &UserId) {
     Anonymizer::new(user).event(event, ver);
 }
 
 /// Returns every user whose erasure would change the event. The rules that replace an id also
 /// supply this list, so the index by user cannot miss a field.
-pub(crate) fn named_users(event: &Event) -> Vec<UserId> {
+#[must_use]
+pub fn named_users(event: &Event) -> Vec<UserId> {
     let erased = UserId::erased();
     let mut anonymizer = Anonymizer { compared: Some(Vec::new()), ..Anonymizer::new(&erased) };
     anonymizer.event(&mut event.clone(), 0);

@@ -1,25 +1,27 @@
 //! Follows the log and copies the changes of held conversations. For a tenant without holds, it
 //! costs a node one table read per second while that tenant is writing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
+use conversation::{named_users, remove_user};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::Backoff;
 use wire::change::{Change, Event, Role, StreamPosition};
 use wire::command::Refusal;
-use wire::{ConversationId, Position, ShardId, TenantId, UserId};
+use wire::{ConversationId, Position, ShardId, Subject, TenantId, UserId};
 
 use super::index::{Entry, Index};
 use super::segment::{Batch, Source};
 use super::vault::Vault;
 use super::{Hold, Scope, cached, ledger, snapshot, whole_tenant};
 use crate::Shared;
+use crate::erasure_queue::erased_ms;
 
 /// The consumer stops reading the log while this many bytes are waiting to be written.
 const PENDING_BYTES_MAX: usize = 1 << 20;
@@ -88,10 +90,11 @@ impl Copier {
                 if !self.is_held(&tenant, hold, change, context.shard(), frame).await? {
                     continue;
                 }
+                let copy = Box::pin(self.without_earlier_erasures(&tenant, hold, change)).await?;
                 let mut pending = self.queue.pending.lock();
                 let batch = pending.entry((tenant.clone(), hold.id.clone(), id, source));
                 let batch = batch.or_default();
-                batch.push(&self.shared.context.world, &tenant, change);
+                batch.push(&self.shared.context.world, &tenant, &copy);
                 // After a move, the previous shard's consumer may not have reached the message yet.
                 if let Event::Revised(revised) = &change.event
                     && id.shard != context.shard()
@@ -111,6 +114,27 @@ impl Copier {
         } else {
             flush.await.map(|()| Done::Now)
         }
+    }
+
+    /// The deletions and removals of an erasure name its user. They can follow a hold that was placed
+    /// after the erasure took effect, for example when a restore repeats both.
+    async fn without_earlier_erasures(
+        &self,
+        tenant: &TenantId,
+        hold: &Hold,
+        change: &Change,
+    ) -> Result<Change, Refusal> {
+        let (mut copy, named) = (change.clone(), named_users(&change.event));
+        if !named.iter().any(UserId::is_erased) {
+            return Ok(copy);
+        }
+        for user in BTreeSet::from_iter(named).iter().filter(|user| !user.is_erased()) {
+            let erased_ms = erased_ms(&self.shared, tenant, &Subject::of(tenant, user)).await?;
+            if erased_ms.is_some_and(|erased_ms| erased_ms < hold.placed_ms) {
+                remove_user(&mut copy.event, copy.ver, user);
+            }
+        }
+        Ok(copy)
     }
 
     /// Waits out an outage instead of failing, because most tenants have no holds.
