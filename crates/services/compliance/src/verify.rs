@@ -71,6 +71,7 @@ fn erasure(document: &Value, keys: &AttestationKeys) -> Result<String, String> {
     let attestations = Vec::<Attestation>::deserialize(&document["attestations"])
         .map_err(|error| format!("invalid attestations: {error}"))?;
     let (mut attested, mut required, mut purged_ms) = (Vec::new(), BTreeSet::new(), None);
+    let mut backups_until_ms = 0;
     for Attestation { region, jws } in attestations {
         let invalid = |why: &str| format!("the attestation of {region} is invalid: {why}");
         let (claims, key) = keys.verify(&jws).map_err(invalid)?;
@@ -88,6 +89,7 @@ fn erasure(document: &Value, keys: &AttestationKeys) -> Result<String, String> {
         }
         required.extend(Vec::<String>::deserialize(&claims["regions"]).unwrap_or_default());
         purged_ms = purged_ms.max(claims["purged_ms"].as_u64());
+        backups_until_ms = backups_until_ms.max(claims["backups_until_ms"].as_i64().unwrap_or(0));
         attested.push(region);
     }
     if attested.is_empty() {
@@ -100,8 +102,12 @@ fn erasure(document: &Value, keys: &AttestationKeys) -> Result<String, String> {
         return Err("purged_ms does not match the latest attestation".into());
     }
     let (id, regions) = (&document["erasure_id"], attested.join(", "));
+    let backups_until = jiff::Timestamp::from_millisecond(backups_until_ms)
+        .map_err(|error| format!("invalid backups_until_ms: {error}"))?;
     Ok(format!(
-        "erasure {id} is attested by {regions}\nnot signed: requested_ms, hidden_ms, counts, kept"
+        "erasure {id} is attested by {regions}\n\
+         backups may contain the data until {backups_until:.0}\n\
+         not signed: state, requested_ms, effective_ms, hidden_ms, counts, kept"
     ))
 }
 
@@ -151,7 +157,7 @@ mod tests {
     fn an_erasure_needs_a_matching_attestation_from_every_region() {
         let attest = |signer: &str, region: &str, subject: &str| {
             let claims = json!({"erasure_id": "e", "subject": subject, "region": region,
-                "regions": ["east", "west"], "purged_ms": 9});
+                "regions": ["east", "west"], "purged_ms": 9, "backups_until_ms": 86_400_000});
             json!({"region": region, "jws": key(signer).sign(&claims)})
         };
         let both = [attest("east", "east", "s"), attest("west", "west", "s")];
@@ -159,6 +165,7 @@ mod tests {
             json!({"erasure_id": "e", "subject": "s", "purged_ms": 9, "attestations": both});
         let with = |second: Value| outcome(&erasure, "attestations", |all| all[1] = second);
         assert!(with(both[1].clone()).contains("attested by east, west"));
+        assert!(with(both[1].clone()).contains("until 1970-01-02T00:00:00Z"));
         assert!(with(both[0].clone()).ends_with("of west is missing"));
         assert!(with(attest("east", "west", "s")).ends_with("another region signed it"));
         assert!(with(attest("north", "west", "s")).ends_with("not in the key set"));
