@@ -212,6 +212,18 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
     let stale = server.run(&format!("hearth up {args} --data old --accept-loss main")).await;
     let log = String::from_utf8_lossy(&stale.stderr);
     assert!(log.contains("superseded") && !log.contains("has lost data"), "{log}");
+
+    // Accepting the loss of everything would make an empty backup the newest one.
+    server.start(&args).await;
+    let schedule = server.path("data/backup-schedule.json");
+    eventually("a scheduled backup", || async { schedule.exists().then_some(()) }).await;
+    server.kill().await;
+    for lost in ["data/main/store", "data/main"] {
+        fs::remove_dir_all(server.path(lost)).unwrap();
+        let emptied = server.run(&format!("hearth up {args} --accept-loss main")).await;
+        let log = String::from_utf8_lossy(&emptied.stderr);
+        assert!(log.contains("has lost its whole database") && !emptied.status.success(), "{log}");
+    }
 }
 
 async fn backs_up_the_world_in_effect(server: &Server) {

@@ -75,14 +75,24 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// Refuses a superseded copy before it starts a new era. A zone without an identity may still
-    /// get it from the destination, and is left to [`Schedule::attach`].
+    /// Refuses a superseded copy before it starts a new era, and a zone that has lost its whole
+    /// database, whose next backup would be empty. A copy from before the first backup may still get
+    /// its identity from the destination, and is left to [`Schedule::attach`].
     pub(super) async fn check_owner(&self, resources: &Resources) -> anyhow::Result<()> {
         for zone in &resources.world.zones {
             let store = resources.store.store(zone.regions[0]);
-            if matches!(Identity::read(&*store, zone).await, Ok(Some(_))) {
+            let Ok(identity) = Identity::read(&*store, zone).await else { continue };
+            if identity.is_some() {
                 self.check(Box::pin(check_destination(&self.to, resources, zone))).await?;
             }
+            ensure!(
+                identity.is_some() || !self.history.last_success_ms.contains_key(&zone.name),
+                "zone {} has lost its whole database, but it has backups. Fix: move {} away and run \
+                 `{}`; or start without --backup-to to give the data up",
+                zone.name,
+                resources.data_dir.display(),
+                restore_command(&self.to, &resources.data_dir)
+            );
         }
         Ok(())
     }
@@ -293,15 +303,19 @@ async fn check_location(
         let age = newest.map(|it| format!(" (the newest is {} min old)", it.age_ms / 60_000));
         bail!(
             "it has backups{}, but {} has no data. Check --data first. If the data is lost, run \
-             `hearth backup restore --from {}{}` and start again, which supersedes the server that \
-             made these backups. For a new server, choose an empty destination",
+             `{}` and start again, which supersedes the server that made these backups. \
+             For a new server, choose an empty destination",
             age.unwrap_or_default(),
             dir.display(),
-            control_api::discovery::shell_word(&to.url.replace('%', "%25")),
-            data_argument(dir)
+            restore_command(to, dir)
         );
     }
     Ok(())
+}
+
+fn restore_command(from: &Location, data_dir: &Path) -> String {
+    let from = control_api::discovery::shell_word(&from.url.replace('%', "%25"));
+    format!("hearth backup restore --from {from}{}", data_argument(data_dir))
 }
 
 struct NewestBackup {
