@@ -168,6 +168,11 @@ async fn a_file_export_contains_one_zone_in_order_across_moves_and_crashes() {
     ann.edge = mesh.edge("us-east");
     ann.send(&group, 1).await;
     ann.until_in_file(&file).await;
+    for action in ["kill", "restore"] {
+        mesh.run_ok(&["node", action, "eu-west/core/1"]);
+    }
+    ann.send(&group, 1).await;
+    ann.until_in_file(&file).await;
     mesh.run_ok(&["region", "kill", "eu-west"]);
     ann.send(&group, 3).await;
 

@@ -1,7 +1,6 @@
 //! Streams a zone's log to `hearth export`, which cannot open the embedded store of a running mesh.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use axum::body::Body;
@@ -11,8 +10,8 @@ use serde::{Deserialize, Serialize};
 use tasks::Tasks;
 
 use super::LocalWorld;
+use crate::assembly::Node;
 
-const REGION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BATCHES_PER_CHUNK: usize = 64;
 
 /// The body of `POST /v1/export`. The response streams one [`export::Batch`] per line until the
@@ -27,26 +26,25 @@ pub(crate) struct ExportRequest {
     pub(crate) from: Option<export::Cursors>,
 }
 
-/// Streams one batch per line from the zone's first running region. The body ends if that region
+/// Streams one batch per line from the zone's first running core. The body ends if that core
 /// stops, and the exporter then sends a new request.
 pub(super) async fn lines(mesh: &LocalWorld, request: ExportRequest) -> anyhow::Result<Body> {
     let resources = &mesh.resources;
     let (zone, allowed) =
         resources.services.exportable_zone(&resources.world, &request.zone, &request.hosts)?;
     let Some(from) = request.from else { return Ok(serde_json::to_vec(&allowed)?.into()) };
+    let (world, zone_id) = (Arc::clone(&resources.world), zone.id);
+    // The readers use the core's store, so they must end with that core.
+    let open = |core: Node| async move {
+        let store = core.services.context("the core has no store")?.store;
+        let log = ZoneLog { world, zone: zone_id, store, tasks: Tasks::new("export") };
+        Ok(log.open(&from).await?)
+    };
     let mut in_zone = mesh.regions.iter().filter(|region| zone.regions.contains(&region.id));
     let region = in_zone.find(|region| region.has_running_core());
-    let region = Arc::clone(region.context("no region of the zone is up")?);
-    let services = region.with_running_core(|core| core.node.services.clone()).flatten();
-    let store = services.context("no region of the zone is up")?.store;
-    let world = Arc::clone(&resources.world);
-    let log = ZoneLog { world, zone: zone.id, store, tasks: Tasks::new("export") };
-    let lost = async move {
-        while region.has_running_core() {
-            tokio::time::sleep(REGION_POLL_INTERVAL).await;
-        }
-    };
-    let chunks = log.open(&from).await?.take_until(lost).ready_chunks(BATCHES_PER_CHUNK);
+    let batches = region.and_then(|region| region.with_running_core(|core| core.run(open)));
+    let batches = batches.context("no region of the zone is up")?.await?;
+    let chunks = batches.ready_chunks(BATCHES_PER_CHUNK);
     Ok(Body::from_stream(chunks.map(|batches| {
         let lines = batches.iter().map(|batch| Ok(serde_json::to_string(batch)? + "\n"));
         lines.collect::<serde_json::Result<String>>()
