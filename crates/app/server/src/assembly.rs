@@ -19,6 +19,7 @@ use edge::{Edge, EdgeContext, EdgeOptions, EdgeUrls, MqttAddress, MqttListener};
 use mesh::{Mesh, MeshOptions};
 use service::{ServiceContext, Worker};
 use store::Store;
+use tokio::runtime::Handle;
 use topology::World;
 pub(crate) use verifier::{fetch, verifier};
 use wire::{NodeId, NodeRole};
@@ -72,6 +73,7 @@ pub(crate) struct Node {
     pub(crate) component: Component,
     /// The context of the node's services. `None` for an edge.
     pub(crate) services: Option<ServiceContext>,
+    pub(crate) runtime: Handle,
 }
 
 /// The role-specific part of a node.
@@ -138,7 +140,7 @@ impl Node {
                 (Component::Edge(Edge::start(context, options)?), None)
             }
         };
-        Ok(Self { id, mesh, component, services })
+        Ok(Self { id, mesh, component, services, runtime: Handle::current() })
     }
 
     /// Hands the node's shards over to other nodes, or closes its sessions gradually over `spread`.

@@ -107,6 +107,11 @@ pub(crate) fn set_shards(world: &World, zone: &Zone, nodes: &[Node]) {
     metrics::gauge!("hearth_shards_configured", "zone" => zone.name.clone()).set(configured as f64);
 }
 
+pub(crate) fn set_tasks(nodes: &[Node]) {
+    let alive: usize = nodes.iter().map(|node| node.runtime.metrics().num_alive_tasks()).sum();
+    metrics::gauge!("hearth_tasks").set(alive as f64);
+}
+
 /// Measures the file system of `dir`, if the directory exists.
 pub(crate) fn set_disk(dir: &Path) {
     let Ok(disk) = nix::sys::statvfs::statvfs(dir) else { return };

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use futures_util::future::BoxFuture;
 use mesh::{MeshOptions, Timings};
 use tasks::clock;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Runtime};
 use wire::{NodeId, NodeRole};
 
 use super::replica;
@@ -31,7 +31,6 @@ pub(super) struct RunningNode {
     pub(super) node: Node,
     pub(super) recorder: Arc<Recorder>,
     runtime: Option<Runtime>,
-    handle: Handle,
     resources: Arc<Resources>,
 }
 
@@ -60,8 +59,8 @@ impl RunningNode {
             runtime.block_on(async { edge.set_tenant_limits(&resources.record.world()) });
         }
         runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
-        let (handle, resources) = (runtime.handle().clone(), Arc::clone(resources));
-        let running = Self { node, recorder, runtime: Some(runtime), handle, resources };
+        let resources = Arc::clone(resources);
+        let running = Self { node, recorder, runtime: Some(runtime), resources };
         running.start_redirects();
         Ok(running)
     }
@@ -80,7 +79,7 @@ impl RunningNode {
         F: Future<Output = anyhow::Result<T>> + Send + 'static,
     {
         let name = self.resources.world.name_of(&self.node.id);
-        let task = self.handle.spawn(work(self.node.clone()));
+        let task = self.node.runtime.spawn(work(self.node.clone()));
         Box::pin(async move {
             task.await.with_context(|| {
                 format!("node {name} stopped during the command, which may still take effect")

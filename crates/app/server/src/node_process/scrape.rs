@@ -64,6 +64,7 @@ impl Process {
         };
         gauges::set_out_of_service(world, &failed_over);
         let Some(node) = node else { return };
+        gauges::set_tasks(std::slice::from_ref(node));
         gauges::set_world(node.mesh.world().digest);
         if let Some(services) = &node.services {
             gauges::set_disk(&services.dir);

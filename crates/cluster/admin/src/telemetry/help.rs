@@ -200,6 +200,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_takeover_seconds", Histogram, Core, &[], "Time from the start of a claim until the shard is served"),
     ("hearth_takeover_step_seconds", Histogram, Core, &[("step", Fixed(&["wait", "read_lease", "break", "claim", "fence", "marks", "tail", "prepare", "rewrite", "seal", "project"]))], "Duration of one step of a takeover"),
     ("hearth_task_panics_total", Counter, All, &[("component", Fixed(COMPONENTS))], "Task panics; each one is a bug"),
+    ("hearth_tasks", Gauge, All, &[], "Asynchronous tasks that are running or waiting. Steady growth under a constant load is a leak"),
     ("hearth_tenant_sends_total", Counter, Edge, &[("tenant", Tenants), ("outcome", Fixed(SEND_OUTCOMES))], "Attempts to send a message, by tenant"),
     ("hearth_tenant_sessions", Gauge, Edge, &[("tenant", Tenants)], "Open client sessions, by tenant"),
     ("hearth_terms_fenced_total", Counter, Core, &[], "Ownership terms that ended because another core claimed the shard"),
