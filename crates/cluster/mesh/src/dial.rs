@@ -34,6 +34,8 @@ const DIAL_GRACE: Duration = Duration::from_millis(200);
 const FORGET_TIMEOUT: Duration = Duration::from_secs(600);
 /// Minimum interval between dials, even while a caller is waiting for the peer.
 const REDIAL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+/// Interval between attempts to replace a link whose certificate is about to expire.
+const REPLACEMENT_RETRY_S: u64 = 30;
 
 /// An error from establishing a link.
 #[derive(Debug, thiserror::Error)]
@@ -302,6 +304,8 @@ pub(crate) fn replace_expiring_links(ctx: &Arc<NodeContext>, unix_s: u64) {
         if link.replace_at.lock().take_if(|due| *due <= unix_s).is_none() {
             continue;
         }
+        // A link that has been replaced is no longer listed, so only a failed attempt is repeated.
+        *link.replace_at.lock() = Some(unix_s + REPLACEMENT_RETRY_S);
         let (task, peer) = (ctx.clone(), link.peer.clone());
         ctx.spawn("replace", async move {
             if let Err(error) = Box::pin(dial(&task, &peer)).await {

@@ -121,6 +121,8 @@ async fn an_expiring_link_is_replaced_while_in_use_and_can_still_be_revoked() {
 
     two.renew(ca.issue(two.node()).unwrap()).unwrap();
     crate::dial::replace_expiring_links(one.ctx(), two.certificate_expiry() - 60);
+    let retry_at = *old.replace_at.lock();
+    assert_eq!(retry_at, Some(two.certificate_expiry() - 30), "a failed dial would be repeated");
     while active().id == old.id {
         timeout(DEADLINE, changes.changed()).await.unwrap().unwrap();
     }
