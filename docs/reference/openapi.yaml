@@ -703,6 +703,7 @@ paths:
       description: The HTTP form of `receipt.send`. A read receipt also clears `marked_unread`.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/Device"
         - $ref: "#/components/parameters/HearthUser"
       requestBody:
         required: true

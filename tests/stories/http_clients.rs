@@ -32,6 +32,13 @@ async fn a_read_receipt_shows_in_the_next_read() {
     }
     let has_all = || async { (bob.get("/v1/unread").await["mentions"] == 3).then_some(()) };
     eventually("three mentions", has_all).await;
+    let path = format!("/v1/conversations/{id}/receipts");
+    let delivered = json!({"kind": "delivered", "seq": 1});
+    bob.request_ok("POST", &format!("{path}?device_id=phone"), delivered).await;
+    let phone = json!([{"device_id": "phone", "delivered_seq": 1}]);
+    let has_phone =
+        || async { (bob.get(&path).await["members"][1]["devices"] == phone).then_some(()) };
+    eventually("a receipt of the named device", has_phone).await;
     for (seq, read) in [(2, 2), (1, 2), (99, 3)] {
         mark_read(&bob, &id, seq).await;
         let totals = bob.get("/v1/unread").await;

@@ -17,7 +17,7 @@ use crate::admission::rates::RequestKind;
 use crate::client::receipts::{self, Marks};
 use crate::delivery::own_writes::Write;
 use crate::delivery::receipts::{clear_mark, read_head};
-use crate::extract::{Json, PathParam, User};
+use crate::extract::{DeviceParam, Json, PathParam, User, UserQuery};
 use crate::problem::{Refused, internal};
 use crate::route::unavailable;
 use crate::shared::Shared;
@@ -26,10 +26,11 @@ use crate::streaming::Streaming;
 /// `POST /v1/conversations/{id}/receipts`
 pub(crate) async fn receipt(
     State(shared): State<Arc<Shared>>,
-    user: User,
+    UserQuery(user, device): UserQuery<DeviceParam>,
     path: PathParam,
     Json(PostReceipt { kind, seq, thread }): Json<PostReceipt>,
 ) -> Result<StatusCode, Refused> {
+    let user = user.with_device(device)?;
     let (id, actor) = (path.conversation(&shared, &user)?, &user.actor);
     shared.admission.rates.acquire(actor, RequestKind::Frame)?;
     if let Some(root) = thread {

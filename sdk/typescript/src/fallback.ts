@@ -6,7 +6,6 @@
  * therefore work in the same way for every transport.
  */
 
-import { isEncrypted } from "./core/encrypted.ts";
 import type { ClientFrame, ServerFrame } from "./core/frames.ts";
 import { asHearthError, type Failure, isRetryable, isTokenRejected } from "./error.ts";
 import { catchUp } from "./fallback/catch-up.ts";
@@ -120,7 +119,7 @@ export class HttpLink implements Link {
     const { re: client_msg_id = "", conversation_id: id = "" } = echo;
     const query = { client_msg_id };
     const sender = {
-      query: { device_id: isEncrypted(id) ? this.#device : undefined },
+      query: { device_id: this.#device },
       signal,
       // The outbox retries, and shows the reason meanwhile.
       failsIfUnchecked: true,
@@ -203,6 +202,7 @@ export class HttpLink implements Link {
         await (next.type === "receipt.send"
           ? this.#http.unchecked("POST", "/v1/conversations/{id}/receipts", {
               path,
+              query: { device_id: this.#device },
               body: next.payload,
             })
           : this.#http.post("/v1/conversations/{id}/typing", { path, body: next.payload }));

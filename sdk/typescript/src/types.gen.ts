@@ -8371,7 +8371,10 @@ export interface operations {
     };
     sendReceipt: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The device id, used if the token has none. */
+                device_id?: components["parameters"]["Device"];
+            };
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];

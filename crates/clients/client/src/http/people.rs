@@ -11,6 +11,9 @@ use wire::client::person::{
 
 use super::{Http, HttpError, encode, json_body};
 
+/// Keeps a URL within the 8 KiB that common proxies accept, and so within the edge's limit.
+const ID_LIST_BYTES_MAX: usize = 7_500;
+
 impl Http {
     /// Fetches the user's own profile and settings.
     ///
@@ -50,12 +53,12 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn users(&self, users: &[String]) -> Result<Vec<UserPayload>, HttpError> {
-        if users.is_empty() {
-            return Ok(Vec::new());
+        let mut profiles = Vec::new();
+        for ids in id_lists(users) {
+            let found: UsersResponse = self.get(&format!("/v1/users?ids={ids}")).await?;
+            profiles.extend(found.users);
         }
-        let ids: Vec<String> = users.iter().map(|user| encode(user)).collect();
-        let found: UsersResponse = self.get(&format!("/v1/users?ids={}", ids.join(","))).await?;
-        Ok(found.users)
+        Ok(profiles)
     }
 
     /// Fetches the current presence of up to [`wire::limits::USERS_PER_REQUEST`] users. A user who
@@ -64,13 +67,12 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn presence(&self, users: &[String]) -> Result<Vec<PresencePayload>, HttpError> {
-        if users.is_empty() {
-            return Ok(Vec::new());
+        let mut presence = Vec::new();
+        for ids in id_lists(users) {
+            let found: PresenceResponse = self.get(&format!("/v1/presence?ids={ids}")).await?;
+            presence.extend(found.presence);
         }
-        let ids: Vec<String> = users.iter().map(|user| encode(user)).collect();
-        let found: PresenceResponse =
-            self.get(&format!("/v1/presence?ids={}", ids.join(","))).await?;
-        Ok(found.presence)
+        Ok(presence)
     }
 
     /// Fetches a page of the tenant's users whose id, or any word of whose name or username, starts
@@ -140,5 +142,36 @@ impl Http {
     /// See [`HttpError`].
     pub async fn sign_out_user(&self, user: &str) -> Result<(), HttpError> {
         self.request_empty(Method::POST, &format!("/v1/users/{}/sign-out", encode(user))).await
+    }
+}
+
+/// Splits user ids into values of the `ids` parameter that each fit into a URL.
+fn id_lists(users: &[String]) -> Vec<String> {
+    let mut lists: Vec<String> = Vec::new();
+    for id in users.iter().map(|user| encode(user)) {
+        match lists.last_mut() {
+            Some(list) if list.len() + id.len() < ID_LIST_BYTES_MAX => {
+                list.push(',');
+                list.push_str(&id);
+            }
+            _ => lists.push(id),
+        }
+    }
+    lists
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_user_ids_are_split_over_several_requests() {
+        for (id_bytes, requests) in [(36, 1), (120, 4)] {
+            let users: Vec<String> = (0..200).map(|n| format!("{n:0id_bytes$}")).collect();
+            let lists = id_lists(&users);
+            assert_eq!(lists.len(), requests);
+            assert_eq!(lists.join(","), users.join(","));
+        }
+        assert!(id_lists(&[]).is_empty());
     }
 }
