@@ -26,15 +26,17 @@ use wire::{DeviceId, ErrorCode, TenantId, UserId};
 const SUITE: CipherSuite = CipherSuite::CURVE25519_AES128;
 /// Less input than this has so few signatures that it is verified on the request's own task.
 const INLINE_BYTES: usize = 8 * 1024;
-/// Maximum number of threads that verify larger input.
-const THREADS: usize = 2;
+/// Maximum number of threads that verify larger input. One user can keep them all busy, so they
+/// also take at most half of the cores.
+const THREADS_MAX: usize = 2;
 
 /// Runs verifications without blocking the edge's runtime. Users take turns.
 pub(crate) struct Verifier(FairSemaphore<TenantId, UserId>);
 
 impl Default for Verifier {
     fn default() -> Self {
-        Self(FairSemaphore::new(THREADS))
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self(FairSemaphore::new((cores / 2).clamp(1, THREADS_MAX)))
     }
 }
 

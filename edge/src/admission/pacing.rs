@@ -31,6 +31,8 @@ impl RequestWeight {
     pub(crate) const SERVICE_CALL: Self = Self(2);
     /// A service call that also connects to an external server.
     pub(crate) const EGRESS_CALL: Self = Self(8);
+    /// An MQTT packet that may commit the stored session to the user's stream.
+    pub(crate) const MQTT_SESSION: Self = Self(8);
 }
 
 /// A kind of work that is paced separately.
@@ -42,7 +44,8 @@ pub(crate) enum Paced {
     WastedFrames,
     /// HTTP requests, including those that open a session.
     Requests,
-    /// Lookups of users who are being added to a conversation. Each may load a user stream.
+    /// Lookups of users who are being added to a conversation, and claims of their key packages.
+    /// Each may load a user stream.
     Members,
 }
 

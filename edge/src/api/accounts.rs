@@ -20,7 +20,7 @@ use wire::{ErrorCode, TenantId};
 
 use super::forward::forward;
 use crate::admission::Endpoint;
-use crate::admission::logins::Credential;
+use crate::admission::logins::{Credential, TURN_MIN};
 use crate::admission::requests::RequestPermits;
 use crate::extract::authenticate::{forwarded_for, mark_authenticated};
 use crate::extract::{self, NoParams, Parameters, PathParam, User};
@@ -187,7 +187,9 @@ async fn call_in_turn(
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let owned = shared.clone();
     shared.env.tasks.spawn_until_stop("login", async move {
+        let shortest_turn = tokio::time::sleep(TURN_MIN);
         _ = sender.send(call(&owned, head, body).await);
+        shortest_turn.await;
         drop(turn);
     });
     receiver.await.map_err(|_| Refused::new(ErrorCode::Draining, "this edge is stopping"))?

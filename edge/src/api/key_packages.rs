@@ -21,6 +21,7 @@ use wire::limits::{KEY_PACKAGES_PER_REQUEST, USERS_PER_REQUEST};
 use wire::{ConversationId, DeviceId, ErrorCode, UserId};
 
 use super::people::{own_stream, user_stream_id};
+use crate::admission::pacing::Paced;
 use crate::admission::rates::RequestKind;
 use crate::extract::{DeviceParam, Json, PathParam, User, UserQuery, user_ids};
 use crate::mls::{Identity, verify_key_package};
@@ -29,6 +30,8 @@ use crate::shared::Shared;
 
 /// Maximum number of concurrent requests to shard owners for one HTTP request.
 pub(super) const CONCURRENT_REQUESTS: usize = 32;
+/// A package is handed out for at most this long after its publication, whatever its own lifetime.
+const AGE_MS_MAX: u64 = 90 * 24 * 3_600 * 1_000;
 
 /// `PUT /v1/devices/{device_id}/key-packages`
 pub(crate) async fn publish(
@@ -75,6 +78,7 @@ fn verify_all(
         if *first.get_or_insert_with(|| owner.clone()) != owner {
             return bad("key package: all packages must have the same signature and identity key");
         }
+        let expires_at_ms = expires_at_ms.min(unix_ms() + AGE_MS_MAX);
         verified.push(KeyPackage { message, expires_at_ms, is_last_resort });
     }
     Ok(first.map(|Identity { device, signature_key, identity_key, .. }| Publication {
@@ -163,6 +167,7 @@ async fn claim_one(
     actor: &Actor,
     user: UserId,
 ) -> Result<Vec<ClaimedKeyPackage>, Refused> {
+    shared.admission.pace(actor, Paced::Members, 1).await;
     let stream = user_stream_id(shared, actor, &user)?;
     let command = UserCommand::Mls(MlsCommand::Claim(user.clone()));
     let Answer::Claimed(packages) = shared.route.command(stream, actor.clone(), command).await?
@@ -224,6 +229,47 @@ pub(super) async fn revoke_leaves(
         after = next;
         if after.is_none() {
             return Ok(outcome?);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use mls_rs::identity::SigningIdentity;
+    use mls_rs::identity::basic::{BasicCredential, BasicIdentityProvider};
+    use mls_rs::{CipherSuite, CipherSuiteProvider as _, Client, CryptoProvider as _};
+    use mls_rs_crypto_rustcrypto::RustCryptoProvider;
+
+    use super::*;
+
+    const DAY_MS: u64 = 24 * 3_600 * 1_000;
+
+    fn package_that_lasts(days: u64) -> Bytes {
+        let (crypto, suite) = (RustCryptoProvider::new(), CipherSuite::CURVE25519_AES128);
+        let (secret, public) =
+            crypto.cipher_suite_provider(suite).unwrap().signature_key_generate().unwrap();
+        let credential = BasicCredential::new(b"ann\0phone".to_vec()).into_credential();
+        let client = Client::builder()
+            .crypto_provider(crypto)
+            .identity_provider(BasicIdentityProvider)
+            .key_package_lifetime(Duration::from_millis(days * DAY_MS))
+            .signing_identity(SigningIdentity::new(credential, public), secret, suite)
+            .build();
+        let package =
+            client.generate_key_package_message(Default::default(), Default::default(), None);
+        Bytes::from(package.unwrap().to_bytes().unwrap())
+    }
+
+    #[test]
+    fn a_last_resort_package_expires_after_ninety_days_at_the_latest() {
+        let owner = (UserId::new("ann").unwrap(), DeviceId::new("phone").unwrap());
+        for (lifetime_days, expected_days) in [(30, 30), (365, 90)] {
+            let packages = vec![(package_that_lasts(lifetime_days), true)];
+            let publication = verify_all(&owner, packages).unwrap().unwrap();
+            let left_ms = publication.packages[0].expires_at_ms - unix_ms();
+            assert_eq!((left_ms + DAY_MS / 2) / DAY_MS, expected_days);
         }
     }
 }

@@ -20,6 +20,8 @@ use super::pump::{self, AUTH_METHOD, CLOSE_TIMEOUT, State};
 use super::stored::{Checkpoints, EXPIRY_MAX_S, Entry, Record};
 use super::topics::Subscriptions;
 use crate::admission::connections::Connection;
+use crate::admission::pacing::RequestWeight;
+use crate::admission::rates::RETRY_MIN;
 use crate::admission::requests::OpensSession;
 use crate::admission::{Endpoint, too_many_unauthenticated};
 use crate::extract::authenticate::authenticate_token;
@@ -104,7 +106,14 @@ pub(super) async fn accept(shared: Arc<Shared>, mut link: Link, client: Client) 
                 properties.add(property::ServerReference::new(reference));
             }
             let build = |properties| version.connack(reason, false, properties);
-            let closed = link.close(properties.fit(bytes_max.unwrap_or(u32::MAX), build));
+            let connack = properties.fit(bytes_max.unwrap_or(u32::MAX), build);
+            let closed = async {
+                // MQTT has no retry delay, and many clients reconnect at once.
+                if matches!(reason, Reason::NotAuthorized | Reason::QuotaExceeded) {
+                    tokio::time::sleep(RETRY_MIN).await;
+                }
+                link.close(connack).await
+            };
             tokio::select! {
                 _ = timeout(CLOSE_TIMEOUT, closed) => {}
                 () = connection.evicted() => {}
@@ -140,6 +149,7 @@ async fn open(
     check(version, connect)?;
     extensions.insert(connection);
     extensions.insert(OpensSession::Upgraded);
+    extensions.insert(RequestWeight::MQTT_SESSION);
     let headers = http::HeaderMap::new();
     let claims =
         authenticate_token(shared, Endpoint::Api, &connect.token, &headers, &extensions).await?;

@@ -4,6 +4,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
@@ -17,6 +18,8 @@ use crate::transport::websocket::socket::{Incoming, Socket};
 const READ_BYTES: usize = 16 * 1024;
 /// Maximum amount of input that is discarded while closing.
 const LINGER_BYTES: usize = 1024 * 1024;
+/// The pause after discarding a large piece, so that many closing floods do not stall the edge.
+const LINGER_PAUSE: Duration = Duration::from_millis(20);
 const NORMAL_CLOSURE: Close = Close { code: 1000, reason: "" };
 
 pub(super) enum Link {
@@ -113,6 +116,9 @@ impl Link {
             && let Some((bytes, _)) = std::future::poll_fn(|cx| self.poll_read(cx)).await
         {
             discarded += bytes.len().max(READ_BYTES / 4);
+            if bytes.len() >= READ_BYTES / 4 {
+                tokio::time::sleep(LINGER_PAUSE).await;
+            }
         }
         Ok(())
     }

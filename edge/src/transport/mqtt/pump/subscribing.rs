@@ -10,7 +10,7 @@ use mqtt_protocol_core::mqtt::result_code::{SubackReasonCode, UnsubackReasonCode
 use telemetry::requests::{MQTT, Outcome};
 
 use super::Pump;
-use crate::admission::pacing::Paced;
+use crate::admission::pacing::{Paced, RequestWeight};
 use crate::admission::rates::{RETRY_MIN, RequestKind};
 use crate::client::Session;
 use crate::delivery::receipts::read_head;
@@ -91,6 +91,7 @@ async fn check_all(
     while let Err(refusal) = shared.admission.rates.acquire(&session.actor, RequestKind::Request) {
         tokio::time::sleep(refusal.retry_after_ms.map_or(RETRY_MIN, Duration::from_millis)).await;
     }
+    shared.admission.pace(&session.actor, Paced::Requests, RequestWeight::MQTT_SESSION.0).await;
     let checks = stream::iter(filters).map(|filter| check(&shared, &session, filter));
     let checked: Vec<_> = checks.buffered(CONCURRENT_CHECKS).collect().await;
     session.end_requests(1);
