@@ -97,9 +97,9 @@ impl Founding {
                     let changes = changes(keys, new_keys);
                     differences.extend(changes.map(|change| format!("{kind} {name}: {change}")));
                 } else if !self.may_remove(*kind, name) {
-                    let added: Vec<_> = new.keys().filter(|it| !stored.contains_key(*it)).collect();
-                    let new =
-                        if added.is_empty() { "missing".into() } else { format!("{added:?}") };
+                    let added = new.keys().filter(|it| !stored.contains_key(*it));
+                    let added: Vec<_> = added.map(|it| format!("{it:?}")).collect();
+                    let new = if added.is_empty() { "missing".into() } else { added.join(" or ") };
                     let hint = removal_hint(*kind, name);
                     differences.push(format!(
                         "{kind} {name}: `name` was {name:?} and is now {new} ({hint})"

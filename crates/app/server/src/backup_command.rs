@@ -389,7 +389,7 @@ fn warnings_about(later: &Later, is_skipping: bool) -> Vec<String> {
 }
 
 fn describe(counts: &Counts) -> String {
-    let counts = counts.iter().map(|(kind, count)| format!("{count} {kind}"));
+    let counts = counts.iter().map(|(kind, count)| format!("{kind}: {count}"));
     Vec::from_iter(counts).join(", ").replace('_', " ")
 }
 
@@ -438,7 +438,11 @@ impl Source {
         let mut all: Vec<Repository> = Vec::new();
         for location in &self.from {
             let found = Box::pin(location.open(&egress, world.zones[0].id)).await?;
-            ensure!(!found.is_empty(), "{} holds no backup", location.url);
+            ensure!(
+                !found.is_empty(),
+                "{} holds no backup; pass the location that has a folder for each zone",
+                location.url
+            );
             all.extend(found);
         }
         all.retain(|repository| self.zone.is_empty() || self.zone.contains(&repository.zone));

@@ -105,7 +105,7 @@ struct Brokers {
     /// User name for authentication
     #[arg(long, requires = "password_file")]
     user: Option<String>,
-    /// File containing the password. It must be readable only by its owner
+    /// File containing the password. Other users must not be able to read it
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
 }

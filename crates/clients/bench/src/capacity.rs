@@ -196,7 +196,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut costs = measured();
     for file in &options.costs {
         let name = || file.display().to_string();
-        for line in std::fs::read_to_string(file).with_context(name)?.lines() {
+        let results = std::fs::read_to_string(file).with_context(name)?;
+        anyhow::ensure!(!results.is_empty(), "{} is empty, so its benchmark has failed", name());
+        for line in results.lines() {
             let result = serde_json::from_str(line).unwrap_or_default();
             let error_message = || {
                 format!("{} is not a result of the throughput, fanout or idle benchmark", name())

@@ -135,14 +135,14 @@ fn progress_bar(json: bool) -> ProgressBar {
 }
 
 /// Updates the progress bar until aborted. Without a terminal, prints a line on stderr whenever
-/// more messages have been acknowledged.
+/// another percent of the messages has been acknowledged.
 async fn show_progress(bar: ProgressBar, driver: Driver, watchers: u64) {
     let has_terminal = std::io::stderr().is_terminal();
     let planned = driver.plan.sends.len() as u64;
     let mut last_reported = 0;
     loop {
         let Counts { acked, delivered, reconnects, .. } = driver.ledger.counts();
-        if !has_terminal && acked != last_reported {
+        if !has_terminal && acked >= last_reported + planned.div_ceil(100).max(1) {
             last_reported = acked;
             out::note(format_args!("replay: {acked} of {planned} messages acknowledged"));
         }

@@ -363,7 +363,10 @@ impl Backup {
     #[must_use]
     pub fn copied_from(&self) -> Option<&str> {
         let origin = self.manifest().origin.trim_end_matches('/');
-        (origin != self.repository.url.trim_end_matches('/')).then_some(origin)
+        let here = self.repository.url.trim_end_matches('/');
+        let folder = |url: &str| std::fs::canonicalize(url.strip_prefix("file://")?).ok();
+        let is_same = origin == here || folder(origin).is_some_and(|it| folder(here) == Some(it));
+        (!is_same).then_some(origin)
     }
 
     #[must_use]

@@ -37,7 +37,7 @@ config::section! {
         /// `kind = "pkcs11"`, `module` is the vendor's library, `token` and `label` select an AES
         /// key, and `pin_file` contains the user PIN. With `kind = "aws"`, `key_id` and `region`
         /// select a symmetric key, and `endpoint` optionally overrides the URL. Paths are relative
-        /// to this file. Key and PIN files must be readable only by their owner.
+        /// to this file. Other users must not be able to read key and PIN files.
         kms: Provider = required(r#"{ kind = "file", path = "eu.key" }"#),
     }
 }

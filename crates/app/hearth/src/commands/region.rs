@@ -264,7 +264,7 @@ async fn run_failover(
         return Ok(());
     }
     anyhow::bail!(
-        "the failover was cancelled, because {name} is down or restarting. Restore it, or use \
+        "nothing was changed, because {name} is down or restarting. Restore it, or use \
          --accept-loss to fail over without the missing messages. They are restored, \
          flagged as recovered, when the region returns"
     )

@@ -207,7 +207,8 @@ impl LocalData {
         }
         if settings.contains_key(&generated_key(&request.zone)) {
             let warning = "the backup includes the generated KMS key, so anyone who can read it \
-                           can decrypt it; use a key in kms.toml to prevent that";
+                           can decrypt it; rewrap with a key in kms.toml, and then move the \
+                           generated one out of the data directory";
             warnings.push(warning.to_owned());
         }
         request.options.directory = witnesses::last_record(&self.dir);

@@ -179,7 +179,10 @@ async fn find_rollbacks(
                 "{url} belongs to another copy of this mesh. This one may serve what was erased \
                  there, and a restore from there would undo what is erased here"
             ),
-            Err(error) => format!("cannot compare zone {name} with {url}: {error:#}"),
+            Err(error) => format!(
+                "cannot compare zone {name} with {url}: {error:#}. Check that its disk is mounted \
+                 or its bucket is reachable"
+            ),
         };
         out::note(format_args!(
             "warning: {problem}. If this mesh no longer uses that destination, delete {} in each region",

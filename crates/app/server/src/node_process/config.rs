@@ -69,7 +69,7 @@ section! {
         ca: PathBuf = default(r#""ca.pem""#),
         /// This node's certificate (PEM).
         cert: PathBuf = default(r#""node.pem""#),
-        /// Private key for `cert` (PEM). The file must be readable only by its owner.
+        /// Private key for `cert` (PEM). Other users must not be able to read it.
         key: PathBuf = default(r#""node.key.pem""#),
         /// File with the serial numbers of revoked certificates, one per line in hexadecimal, as
         /// written by `hearth admin ca revoke`. Links that use them are closed.
@@ -89,7 +89,7 @@ section! {
         /// TCP listen address. Make it reachable only by operators.
         bind: SocketAddr = default(r#""127.0.0.1:9400""#),
         /// File with the bearer token that authorizes admin commands. If unset, they are disabled
-        /// and only signals control the node. The file must be readable only by its owner.
+        /// and only signals control the node. Other users must not be able to read it.
         token_file: Option<PathBuf> = optional(r#""admin.token""#),
         /// Host names allowed for /console/ and /status, in addition to IP addresses, localhost and
         /// this node's host in nodes.toml. Health probes and /metrics accept any host name.
@@ -139,8 +139,8 @@ section! {
         prefix: String = default(r#""""#),
         /// Role to log in as. If unset, the node does not authenticate.
         user: Option<String> = optional(r#""hearth""#),
-        /// File with the role's password, read again on reload. It must be readable only by its
-        /// owner.
+        /// File with the role's password, read again on reload. Other users must not be able to
+        /// read it.
         password_file: Option<PathBuf> = optional(r#""store.password""#),
         /// CA certificate for verifying the servers (PEM). If unset, connections are not encrypted.
         tls_ca: Option<PathBuf> = optional(r#""store-ca.pem""#),
@@ -148,7 +148,7 @@ section! {
         tls_name: Option<String> = optional(r#""store.example.org""#),
         /// Client certificate chain (PEM, leaf first), if the servers require one.
         tls_cert: Option<PathBuf> = optional(r#""store-client.pem""#),
-        /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
+        /// Private key for `tls_cert` (PEM). Other users must not be able to read it.
         tls_key: Option<PathBuf> = optional(r#""store-client.key.pem""#),
         /// File that lists the KMS keys of encrypted zones. It is read whenever a data key is
         /// wrapped or unwrapped, and is not needed if no zone of this region is encrypted.
@@ -202,12 +202,12 @@ section! {
         mqtt_public_port: Option<u16> = optional("8883"),
         /// Server certificate chain (PEM, leaf first). If unset, clients connect without TLS.
         tls_cert: Option<PathBuf> = optional(r#""edge.pem""#),
-        /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
+        /// Private key for `tls_cert` (PEM). Other users must not be able to read it.
         tls_key: Option<PathBuf> = optional(r#""edge.key.pem""#),
         /// File with up to four TLS session ticket secrets, one per line, of at least 32 characters
         /// each (`openssl rand -hex 32`). The first encrypts new tickets and all of them decrypt.
         /// Use the same file on all edges of a region so that clients can resume at any of them.
-        /// The file must be readable only by its owner.
+        /// Other users must not be able to read it.
         tls_tickets: Option<PathBuf> = optional(r#""tickets.secret""#),
         /// Addresses or networks of trusted proxies, such as "10.0.0.0/8". Only these can report a
         /// client's address.
@@ -265,13 +265,13 @@ section! {
         /// User to log in as. Defaults to the Redis default user.
         user: Option<String> = optional(r#""hearth""#),
         /// File with the user's password. If unset, the edge does not authenticate. The file must
-        /// be readable only by its owner.
+        /// not be readable by other users.
         password_file: Option<PathBuf> = optional(r#""redis.password""#),
         /// CA certificate for verifying the servers (PEM). If unset, connections are not encrypted.
         tls_ca: Option<PathBuf> = optional(r#""redis-ca.pem""#),
         /// Client certificate chain (PEM, leaf first), if the servers require one.
         tls_cert: Option<PathBuf> = optional(r#""redis-client.pem""#),
-        /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
+        /// Private key for `tls_cert` (PEM). Other users must not be able to read it.
         tls_key: Option<PathBuf> = optional(r#""redis-client.key.pem""#),
     }
     validate RedisSection::validate;
