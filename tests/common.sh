@@ -3,6 +3,7 @@
 
 # With these arguments, a cargo command shares the build of `cargo hearth`.
 cargo_args=(--workspace --features hearth/dev --locked)
+release_args=(--package hearth --package hearth-sim --features hearth/full --locked)
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
 tools=$PWD/target/tools
@@ -76,6 +77,11 @@ trap summary EXIT
 
 tidy() {
     cargo test "${cargo_args[@]}" --quiet --test tidy
+}
+
+# Builds the binaries of a release. With the wrapper above, cargo would compile them again.
+release_build() {
+    RUSTC_WRAPPER=$HEARTH_NEXT_WRAPPER cargo build --release "${release_args[@]}"
 }
 
 npm_packages() {

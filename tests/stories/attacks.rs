@@ -5,21 +5,28 @@
 //! The attackers run at full speed on one thread, and reopen whatever the edge closes. All traffic
 //! uses loopback, where every address in 127.0.0.0/8 can serve as a separate source address.
 
+mod checks;
 mod crowd;
 mod floods;
 mod hoarding;
+mod logins;
+mod mls;
+mod mqtt;
 mod nodes;
 mod services;
 mod unauthenticated;
 mod users;
 
-use std::io::Write as _;
+use std::fs;
 
-use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::user::User;
+use hearth_stories::{eventually, http};
+use serde_json::Value;
 use tokio::task::JoinSet;
 
-use crowd::LegitimateUsers;
+use self::crowd::LegitimateUsers;
+use crate::raw::Raw;
 
 /// Serializes the attack tests, which would otherwise distort each other's measurements.
 static SERIAL: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
@@ -33,10 +40,17 @@ const RETAINED_MEMORY_MAX: u64 = 100 * MB;
 /// Starts a mesh whose edge applies per-address connection limits to loopback, as a production edge
 /// does to other addresses.
 fn start_target() -> (Mesh, String) {
-    let mut limits = tempfile::NamedTempFile::new().unwrap();
-    limits.write_all(b"[edge]\nlimit_loopback = true\n").unwrap();
-    let limits = limits.path().to_str().unwrap();
-    let mesh = Mesh::up_with(&["--world", "one-region", "--limits", limits]);
+    start_target_with("")
+}
+
+/// Like [`start_target`], with these lines in the tenant's section of the world.
+fn start_target_with(settings: &str) -> (Mesh, String) {
+    let (dir, limits) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let world = include_str!("../../topology/worlds/one-region.toml");
+    let world = world.replacen("[[tenant]]\n", &format!("[[tenant]]\n{settings}"), 1);
+    fs::write(dir.path().join("world.toml"), world).unwrap();
+    fs::write(&limits, "[edge]\nlimit_loopback = true\n").unwrap();
+    let mesh = Mesh::up_on_with(dir, &["--limits", limits.path().to_str().unwrap()]);
     let edge = mesh.edge(&mesh.regions()[0]);
     (mesh, edge)
 }
@@ -67,6 +81,9 @@ async fn measure_attack(
     let mut attackers = attack().await;
     let during = users.send_messages().await;
     let cost = mesh.memory_bytes().saturating_sub(memory);
+    while let Some(attacker) = attackers.try_join_next() {
+        attacker.expect("an attacker has failed");
+    }
     attackers.shutdown().await;
     users.record_slowdown(label, during.p99.as_secs_f64() / before.p99.as_secs_f64());
     println!(
@@ -96,5 +113,31 @@ async fn repeat<F: Future<Output = Option<()>>>(mut attempt: impl FnMut() -> F) 
     loop {
         attempt().await;
         tokio::task::yield_now().await;
+    }
+}
+
+/// Floods a WebSocket session, and opens the next one when it is closed.
+async fn flood_frames(from: [u8; 4], edge: String, token: String, frames: Vec<u8>) {
+    repeat(|| async {
+        Raw::websocket(from, &edge, &token).await?.flood(&frames).await;
+        Some(())
+    })
+    .await;
+}
+
+/// Repeats a request without a pause, whatever the response is. A `null` body is not sent.
+fn flood_requests(
+    user: &User,
+    method: &'static str,
+    path: &str,
+    body: &Value,
+) -> impl Future<Output = ()> + use<> {
+    let (User { edge, token, .. }, path) = (user.clone(), path.to_owned());
+    let body = bytes::Bytes::from(if body.is_null() { String::new() } else { body.to_string() });
+    async move {
+        repeat(|| async {
+            http::request(method, &edge, &path, Some(&token), body.clone()).await.ok().map(drop)
+        })
+        .await;
     }
 }

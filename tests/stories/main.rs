@@ -21,6 +21,7 @@ mod disk;
 mod doctor;
 mod drills;
 mod e2ee;
+mod endurance;
 mod fair_shares;
 mod faults;
 mod garbage;

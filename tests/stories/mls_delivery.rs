@@ -1,7 +1,7 @@
 //! Tests of the MLS delivery service, with clients that share no code with the SDKs.
 
 mod certified;
-mod device;
+pub(crate) mod device;
 mod hostile;
 mod identities;
 mod restore;

@@ -32,8 +32,11 @@ const PAUSE: Duration = Duration::from_millis(55);
 
 /// A separate runtime for the legitimate users' sockets and timers. On the attackers' runtime they
 /// would be delayed by the attackers' tasks, and that delay would be attributed to the mesh.
-static RUNTIME: LazyLock<Runtime> =
-    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
+static RUNTIME: LazyLock<Runtime> = LazyLock::new(own_thread);
+
+pub(super) fn own_thread() -> Runtime {
+    Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
+}
 
 pub(super) struct LegitimateUsers {
     users: Vec<LegitimateUser>,

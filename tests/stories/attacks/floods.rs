@@ -3,22 +3,12 @@
 use serde_json::{Value, json};
 
 use super::crowd::LegitimateUsers;
-use super::{SERIAL, repeat, run_attack, source, start_target};
-use crate::group;
-use crate::raw::{self, Raw};
+use super::{SERIAL, flood_frames, run_attack, source, start_target};
+use crate::{group, raw};
 
 /// Number of sessions that the attacker tries to keep open.
 const SESSIONS: usize = 200;
 const SESSIONS_PER_TYPE: usize = 10;
-
-/// Floods a session, and opens the next one when it is closed.
-async fn flood(from: [u8; 4], edge: String, token: String, frames: Vec<u8>) {
-    repeat(|| async {
-        Raw::websocket(from, &edge, &token).await?.flood(&frames).await;
-        Some(())
-    })
-    .await;
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "soak: attacks"]
@@ -53,7 +43,12 @@ async fn legitimate_users_are_served_during_floods_of_frames() {
             let tokens = tokens.iter().cycle().take(SESSIONS).enumerate();
             tokens
                 .map(|(n, token)| {
-                    flood(source(6, n), edge.clone(), token.trim().to_owned(), frames.clone())
+                    flood_frames(
+                        source(6, n),
+                        edge.clone(),
+                        token.trim().to_owned(),
+                        frames.clone(),
+                    )
                 })
                 .collect()
         })

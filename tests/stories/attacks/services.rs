@@ -1,32 +1,20 @@
 //! Attacks on the services by authenticated users, at full speed.
 
-use hearth_stories::http;
 use hearth_stories::media::{announcement, fetch, filler};
 use hearth_stories::mesh::Mesh;
 use hearth_stories::silent_server::SilentServer;
 use hearth_stories::user::User;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::crowd::LegitimateUsers;
-use super::{SERIAL, repeat, run_attack, start_target};
+use super::{SERIAL, flood_requests, run_attack, start_target};
 use crate::{group, text};
 
 const UPLOAD_BYTES: usize = 4 << 20;
 
 fn attacker(mesh: &Mesh, name: &str) -> User {
     User::new(mesh, &mesh.regions()[0], "demo", name)
-}
-
-/// Repeats a request without a pause, whatever the response is.
-fn flood(user: &User, method: &'static str, path: &str) -> impl Future<Output = ()> + use<> {
-    let (edge, token, path) = (user.edge.clone(), user.token.clone(), path.to_owned());
-    async move {
-        repeat(|| async {
-            http::request(method, &edge, &path, Some(&token), "").await.ok().map(drop)
-        })
-        .await;
-    }
 }
 
 /// Uploads files without a pause. Once announcements are rejected, it repeats the last upload.
@@ -76,7 +64,7 @@ async fn legitimate_users_are_served_during_attacks_on_the_services() {
     run_attack(&mesh, &mut users, "subscription tests that hang", async || {
         let mut calls = JoinSet::new();
         for (user, path) in testers.iter().cycle().take(8 * 64) {
-            calls.spawn(flood(user, "POST", path));
+            calls.spawn(flood_requests(user, "POST", path, &Value::Null));
         }
         calls
     })
@@ -85,7 +73,7 @@ async fn legitimate_users_are_served_during_attacks_on_the_services() {
     let searcher = attacker(&mesh, "searcher");
     let path = expensive_search(&searcher).await;
     run_attack(&mesh, &mut users, "searches with 16 prefixes", async || {
-        (0..32).map(|_| flood(&searcher, "GET", &path)).collect()
+        (0..32).map(|_| flood_requests(&searcher, "GET", &path, &Value::Null)).collect()
     })
     .await;
 

@@ -15,41 +15,41 @@ use serde_json::{Value, json};
 use crate::text;
 use crate::user::sign_in;
 
-pub(super) type Config =
+pub(crate) type Config =
     WithIdentityProvider<BasicIdentityProvider, WithCryptoProvider<RustCryptoProvider, BaseConfig>>;
-pub(super) type Group = mls_rs::Group<Config>;
+pub(crate) type Group = mls_rs::Group<Config>;
 
-pub(super) struct Device {
-    pub(super) user: User,
-    pub(super) name: String,
-    pub(super) id: &'static str,
-    pub(super) client: Client<Config>,
+pub(crate) struct Device {
+    pub(crate) user: User,
+    pub(crate) name: String,
+    pub(crate) id: &'static str,
+    pub(crate) client: Client<Config>,
 }
 
 /// A request body for a commit, and the group after it.
-pub(super) struct Commit {
-    pub(super) body: Value,
-    pub(super) after: Group,
+pub(crate) struct Commit {
+    pub(crate) body: Value,
+    pub(crate) after: Group,
 }
 
-pub(super) fn encode(message: &MlsMessage) -> Value {
+pub(crate) fn encode(message: &MlsMessage) -> Value {
     BASE64.encode(&message.to_bytes().unwrap()).into()
 }
 
-pub(super) fn decode(value: &Value) -> MlsMessage {
+pub(crate) fn decode(value: &Value) -> MlsMessage {
     MlsMessage::from_bytes(&BASE64.decode(text(value).as_bytes()).unwrap()).unwrap()
 }
 
-pub(super) fn unique_id() -> String {
+pub(crate) fn unique_id() -> String {
     format!("{:x}", rand::random::<u64>())
 }
 
 impl Commit {
-    pub(super) fn new(group: &Group, add: &[Value], remove: &[&Device]) -> Self {
+    pub(crate) fn new(group: &Group, add: &[Value], remove: &[&Device]) -> Self {
         Self::padded(group, add, remove, 0)
     }
 
-    pub(super) fn padded(group: &Group, add: &[Value], remove: &[&Device], padding: usize) -> Self {
+    pub(crate) fn padded(group: &Group, add: &[Value], remove: &[&Device], padding: usize) -> Self {
         let mut after = group.clone();
         let mut builder = after.commit_builder().authenticated_data(vec![7; padding]);
         for device in remove {
@@ -67,7 +67,7 @@ impl Commit {
         commit
     }
 
-    pub(super) fn of(commit: &MlsMessage, after: Group) -> Self {
+    pub(crate) fn of(commit: &MlsMessage, after: Group) -> Self {
         let group_info = encode(&after.group_info_message_allowing_ext_commit(true).unwrap());
         let body = json!({"client_msg_id": unique_id(), "commit": encode(commit), "group_info": group_info});
         Self { body, after }
@@ -75,11 +75,11 @@ impl Commit {
 }
 
 impl Device {
-    pub(super) fn new(mesh: &Mesh, region: usize, name: &str, id: &'static str) -> Self {
+    pub(crate) fn new(mesh: &Mesh, region: usize, name: &str, id: &'static str) -> Self {
         Self::configured(mesh, region, name, id, |builder| builder)
     }
 
-    pub(super) fn configured(
+    pub(crate) fn configured(
         mesh: &Mesh,
         region: usize,
         name: &str,
@@ -97,22 +97,22 @@ impl Device {
         Self { user: sign_in(mesh, region, name), name: name.to_owned(), id, client }
     }
 
-    pub(super) fn key_package(&self) -> Value {
+    pub(crate) fn key_package(&self) -> Value {
         let package =
             self.client.generate_key_package_message(Default::default(), Default::default(), None);
         encode(&package.unwrap())
     }
 
-    pub(super) async fn put(&self, body: Value) -> HttpResponse {
+    pub(crate) async fn put(&self, body: Value) -> HttpResponse {
         self.user.request("PUT", &format!("/v1/devices/{}/key-packages", self.id), body).await
     }
 
-    pub(super) async fn publish(&self) {
+    pub(crate) async fn publish(&self) {
         let body = json!({"key_packages": [self.key_package()], "last_resort": self.key_package()});
         assert_eq!(self.put(body).await.status, 200);
     }
 
-    pub(super) async fn claim(&self, users: &[&str]) -> Vec<Value> {
+    pub(crate) async fn claim(&self, users: &[&str]) -> Vec<Value> {
         let claimed = self
             .user
             .request_ok("POST", "/v1/key-packages/claim", json!({"user_ids": users}))
@@ -126,65 +126,65 @@ impl Device {
     }
 
     /// Creates an encrypted conversation without its MLS group.
-    pub(super) async fn open(&self, members: &[&str]) -> String {
+    pub(crate) async fn open(&self, members: &[&str]) -> String {
         let request = json!({"name": "secret", "members": members, "encryption": "mls"});
         text(&self.user.request_ok("POST", "/v1/groups", request).await["conversation_id"])
     }
 
     /// Creates an encrypted group with the published devices of `members`.
-    pub(super) async fn create(&self, members: &[&str]) -> (String, Group) {
+    pub(crate) async fn create(&self, members: &[&str]) -> (String, Group) {
         let id = self.open(members).await;
         let group = self.start(&id, members).await;
         (id, group)
     }
 
-    pub(super) async fn start(&self, id: &str, members: &[&str]) -> Group {
+    pub(crate) async fn start(&self, id: &str, members: &[&str]) -> Group {
         let group = self.client.group_builder().unwrap().build().unwrap();
         self.commit(id, Commit::new(&group, &self.claim(members).await, &[])).await
     }
 
-    pub(super) async fn post(&self, id: &str, route: &str, body: &Value) -> HttpResponse {
+    pub(crate) async fn post(&self, id: &str, route: &str, body: &Value) -> HttpResponse {
         self.user.request("POST", &format!("/v1/conversations/{id}/mls{route}"), body.clone()).await
     }
 
-    pub(super) async fn commit(&self, id: &str, commit: Commit) -> Group {
+    pub(crate) async fn commit(&self, id: &str, commit: Commit) -> Group {
         let response = self.post(id, "", &commit.body).await;
         assert_eq!(response.body["mls_epoch"], commit.after.current_epoch(), "{response:?}");
         assert!(response.status < 300, "{response:?}");
         commit.after
     }
 
-    pub(super) async fn state(&self, id: &str) -> Value {
+    pub(crate) async fn state(&self, id: &str) -> Value {
         self.user.get(&format!("/v1/conversations/{id}/mls?device_id={}", self.id)).await
     }
 
-    pub(super) async fn join(&self, id: &str) -> Group {
+    pub(crate) async fn join(&self, id: &str) -> Group {
         let welcome = decode(&self.state(id).await["welcome"]);
         self.client.join_group(None, &welcome, None).unwrap().0
     }
 
     /// Builds an external commit for the current epoch.
-    pub(super) async fn external_commit(&self, id: &str) -> Commit {
+    pub(crate) async fn external_commit(&self, id: &str) -> Commit {
         let group_info = decode(&self.state(id).await["group_info"]);
         let (after, commit) = self.client.commit_external(group_info).unwrap();
         Commit::of(&commit, after)
     }
 
     /// Waits until a revocation would reach the user's first conversation.
-    pub(super) async fn until_listed(&self) {
+    pub(crate) async fn until_listed(&self) {
         hearth_stories::eventually("the inbox to list the group", || async {
             self.user.get("/v1/inbox").await["conversations"].get(0).map(drop)
         })
         .await;
     }
 
-    pub(super) async fn send(&self, id: &str, ciphertext: Value, is_strict: bool) -> HttpResponse {
+    pub(crate) async fn send(&self, id: &str, ciphertext: Value, is_strict: bool) -> HttpResponse {
         let message = json!({"conversation_id": id, "client_msg_id": unique_id(), "ciphertext": ciphertext, "require_current_epoch": is_strict});
         self.user.request("POST", "/v1/messages", message).await
     }
 
     /// Returns the events of the conversation's changes that have this type.
-    pub(super) async fn events(&self, id: &str, kind: &str) -> Vec<Value> {
+    pub(crate) async fn events(&self, id: &str, kind: &str) -> Vec<Value> {
         let ver = self.state(id).await["ver"].take();
         let path = format!("/v1/conversations/{id}/changes?limit=200&at_least_ver={ver}");
         let page = self.user.get(&path).await;
@@ -193,11 +193,11 @@ impl Device {
     }
 }
 
-pub(super) fn encrypt(group: &mut Group, text: &str) -> Value {
+pub(crate) fn encrypt(group: &mut Group, text: &str) -> Value {
     encode(&group.encrypt_application_message(text.as_bytes(), Vec::new()).unwrap())
 }
 
-pub(super) fn decrypt(group: &mut Group, ciphertext: &Value) -> String {
+pub(crate) fn decrypt(group: &mut Group, ciphertext: &Value) -> String {
     let received = group.process_incoming_message(decode(ciphertext)).unwrap();
     let ReceivedMessage::ApplicationMessage(message) = received else { panic!("{received:?}") };
     String::from_utf8(message.data().to_vec()).unwrap()
