@@ -20,6 +20,7 @@ mod many_tenants;
 mod media;
 mod moderation;
 mod push;
+mod releases;
 mod rights_model;
 mod search;
 mod world_changes;

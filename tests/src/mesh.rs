@@ -107,7 +107,8 @@ pub struct Mesh {
     files: Vec<tempfile::NamedTempFile>,
     /// The file that receives the mesh's log, instead of the test's stderr.
     log: Option<PathBuf>,
-    log_filter: Option<&'static str>,
+    /// Environment variables for `hearth up`.
+    env: Vec<(&'static str, OsString)>,
     /// The JSON line that `hearth up` prints when it is ready.
     pub ready: Value,
 }
@@ -174,6 +175,15 @@ impl Mesh {
         Self::started(dir, Vec::new(), None)
     }
 
+    /// Like [`Mesh::up_on`], as on a machine whose external witnesses are in `witnesses`.
+    #[must_use]
+    pub fn up_with_witnesses(dir: TempDir, witnesses: &Path) -> Self {
+        let mut mesh = Self::stopped(dir, Vec::new(), None);
+        mesh.env.push(("HEARTH_WITNESS_DIR", witnesses.into()));
+        mesh.start();
+        mesh
+    }
+
     /// Like [`Mesh::up_on`], and writes the mesh's log to `log`.
     #[must_use]
     pub fn up_logging_to(dir: TempDir, log: &Path) -> Self {
@@ -186,7 +196,7 @@ impl Mesh {
         let dir = tempfile::tempdir().expect("a directory");
         let args = args.iter().map(ToString::to_string).collect();
         let mut mesh = Self::stopped(dir, args, Some(log.to_owned()));
-        mesh.log_filter = Some("trace");
+        mesh.env.push(("HEARTH_LOG", "trace".into()));
         mesh.start();
         mesh
     }
@@ -204,7 +214,7 @@ impl Mesh {
             args,
             files: Vec::new(),
             log,
-            log_filter: None,
+            env: Vec::new(),
             ready: Value::Null,
         }
     }
@@ -230,7 +240,7 @@ impl Mesh {
             .args(["up", "--json", "--data"])
             .arg(self.dir.path())
             .args(&self.args)
-            .envs(self.log_filter.map(|filter| ("HEARTH_LOG", filter)))
+            .envs(self.env.clone())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log.map_or_else(Stdio::inherit, Stdio::from))

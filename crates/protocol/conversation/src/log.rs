@@ -226,16 +226,11 @@ mod tests {
         assert_eq!(LogFrame::from_bytes(&bytes.into()), Ok(frame));
     }
 
-    /// Set `HEARTH_GOLDEN=write` to regenerate the golden file.
+    /// See "Format changes" in CONTRIBUTING.md before you change the file.
     #[test]
     fn the_frame_encoding_matches_the_golden_file() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/log_frame.hex");
-        let hex: String =
-            frame().to_bytes().iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n";
-        if std::env::var("HEARTH_GOLDEN").as_deref() == Ok("write") {
-            std::fs::write(path, &hex).unwrap();
-        }
-        assert_eq!(hex, std::fs::read_to_string(path).unwrap());
+        let hex: String = frame().to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, include_str!("../tests/golden/log_frame.hex").trim_end());
     }
 
     #[test]

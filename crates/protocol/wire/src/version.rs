@@ -16,8 +16,8 @@ use crate::command::Refusal;
 
 /// The major version of everything that is stored or sent between nodes. Data directories,
 /// keyspaces, services directories, buckets, search indexes, backups and peers with another format
-/// are rejected. Increment it for any change that the previous build would misread, or that
-/// misreads the previous build's data.
+/// are rejected. It is frozen since release 0.2.0, whose data every later version must open, so a
+/// change needs a [`Feature`] or a migration instead.
 pub const FORMAT: u32 = 13;
 
 /// The kind of the query that needs [`Feature::Test`]. No owner implements it.

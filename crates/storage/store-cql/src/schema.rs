@@ -376,6 +376,14 @@ mod tests {
         }
     }
 
+    /// Existing keyspaces never run these statements again, so a change needs a migration.
+    #[test]
+    fn the_first_schema_version_matches_the_golden_file() {
+        let first = steps(&options(), Dialect::Cassandra, ZoneId(1)).remove(0);
+        let actual: String = first.statements.iter().map(|it| format!("{it};\n")).collect();
+        assert_eq!(actual, include_str!("schema/first.cql"));
+    }
+
     #[test]
     fn a_newer_schema_is_accepted_unless_it_has_dropped_this_version() {
         assert_eq!(unsupported_version(&BTreeSet::new()), None, "no schema yet");

@@ -311,12 +311,10 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// Set `HEARTH_GOLDEN=write` to regenerate the golden file. A changed line means that rows already
-/// stored may no longer be readable.
+/// See "Format changes" in CONTRIBUTING.md before you change a line of the file.
 #[test]
 fn the_row_encoding_matches_the_golden_file() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/rows.hex");
-    let mut actual = String::new();
+    let mut golden = include_str!("../../tests/golden/rows.hex").lines();
     // A commit is not among the common frames, because its row deliberately omits the GroupInfo.
     let commit = ("mls-commit", frame(ConversationKind::Group, vec![mls_commit()]));
     let mut kinds: Vec<Kind> = Vec::new();
@@ -347,18 +345,12 @@ fn the_row_encoding_matches_the_golden_file() {
         for StampedRow { id, value, .. } in rows {
             kinds.push(id.kind);
             let key = hex(&id.key.to_bytes());
-            writeln!(actual, "{name} {:?} {key} {}", id.kind, hex(&value)).unwrap();
+            let actual = format!("{name} {:?} {key} {}", id.kind, hex(&value));
+            assert_eq!(Some(&*actual), golden.next(), "a row differs from rows.hex");
         }
     }
     assert!(Kind::ALL.iter().all(|kind| kinds.contains(kind)), "every kind of row is covered");
-    if std::env::var("HEARTH_GOLDEN").as_deref() == Ok("write") {
-        std::fs::write(path, &actual).unwrap();
-    }
-    let golden = std::fs::read_to_string(path).unwrap();
-    for (golden, actual) in golden.lines().zip(actual.lines()) {
-        assert_eq!(actual, golden, "the encoding of a row has changed");
-    }
-    assert_eq!(actual.lines().count(), golden.lines().count(), "rows were added or removed");
+    assert_eq!(golden.next(), None, "a row of rows.hex was removed");
 }
 
 /// Appends fields that this version does not know to a change.

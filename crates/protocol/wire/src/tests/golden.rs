@@ -1,8 +1,7 @@
-//! Compares every encoding with its file in `tests/golden`. A changed encoding may break
-//! compatibility with nodes and logs of the previous version. `HEARTH_GOLDEN=write` rewrites the
-//! files.
+//! Compares every encoding with its file in `tests/golden`. See "Format changes" in
+//! CONTRIBUTING.md before you change a line there.
 
-use std::fmt::{Debug, Write as _};
+use std::fmt::Debug;
 use std::path::Path;
 
 use data_encoding::HEXLOWER;
@@ -13,22 +12,13 @@ use crate::codec::Numbered;
 
 pub(super) fn check<N: AsRef<str>>(family: &str, cases: impl IntoIterator<Item = (N, Vec<u8>)>) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/{family}.hex"));
-    let mut actual = String::new();
+    let golden = std::fs::read_to_string(path).unwrap_or_default();
+    let mut lines = golden.lines();
     for (name, bytes) in cases {
-        writeln!(actual, "{} {}", name.as_ref(), HEXLOWER.encode(&bytes)).unwrap();
+        let actual = format!("{} {}", name.as_ref(), HEXLOWER.encode(&bytes));
+        assert_eq!(Some(&*actual), lines.next(), "an encoding differs from {family}.hex");
     }
-    if std::env::var("HEARTH_GOLDEN").as_deref() == Ok("write") {
-        std::fs::write(&path, &actual).unwrap();
-    }
-    let golden = std::fs::read_to_string(&path).unwrap();
-    for (golden, actual) in golden.lines().zip(actual.lines()) {
-        assert_eq!(actual, golden, "an encoding in {family} changed");
-    }
-    assert_eq!(
-        actual.lines().count(),
-        golden.lines().count(),
-        "samples in {family} were added or removed"
-    );
+    assert_eq!(lines.next(), None, "a sample of {family}.hex was removed");
 }
 
 /// Checks the kind, flags and fields of each sample, and that newer versions can extend it.

@@ -1,0 +1,15 @@
+CREATE KEYSPACE IF NOT EXISTS ctl_1 WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc3': 3};
+CREATE KEYSPACE IF NOT EXISTS z_1 WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3, 'dc3': 3};
+CREATE TABLE IF NOT EXISTS z_1.schema_version (version int PRIMARY KEY);
+CREATE TABLE IF NOT EXISTS ctl_1.shard_lease (home int, class tinyint, n int, epoch bigint, owner text, nonce uuid, sealed boolean, starts frozen<map<bigint, bigint>>, fence_mode tinyint, acting int, acting_mode tinyint, released bigint, forks blob, PRIMARY KEY ((home, class, n))) WITH speculative_retry = '15ms';
+CREATE TABLE IF NOT EXISTS ctl_1.core_lease (region int, incarnation uuid, node text, beat bigint, broken boolean, PRIMARY KEY (region, incarnation)) WITH speculative_retry = '15ms' AND default_time_to_live = 86400;
+CREATE TABLE IF NOT EXISTS ctl_1.founding (zone int PRIMARY KEY, record text) WITH speculative_retry = '15ms';
+CREATE TABLE IF NOT EXISTS ctl_1.key_record (zone int PRIMARY KEY, record blob) WITH speculative_retry = '15ms';
+CREATE TABLE IF NOT EXISTS ctl_1.failed_over (zone int, region int, PRIMARY KEY (zone, region)) WITH speculative_retry = '15ms';
+CREATE TABLE IF NOT EXISTS z_1.shard_fence (home int, class tinyint, grp int, n int, epoch bigint, PRIMARY KEY ((home, class, grp), n)) WITH speculative_retry = '15ms';
+CREATE TABLE IF NOT EXISTS z_1.shard_log (home int, class tinyint, n int, chunk bigint, slot bigint, epoch bigint, frame blob, PRIMARY KEY ((home, class, n, chunk), slot, epoch)) WITH speculative_retry = '15ms' AND gc_grace_seconds = 1296000;
+CREATE TABLE IF NOT EXISTS z_1.fresh_as_of (home int, class tinyint, grp int, n int, region int, as_of_ms bigint, PRIMARY KEY ((home, class, grp), n, region)) WITH speculative_retry = '15ms';
+CREATE TABLE IF NOT EXISTS z_1.shard_mark (home int, class tinyint, n int, kind tinyint, id text, epoch bigint, slot bigint, PRIMARY KEY ((home, class, n), kind, id)) WITH speculative_retry = '15ms';
+CREATE TABLE IF NOT EXISTS z_1.row_by_conversation (conv blob, kind tinyint, key blob, value blob, PRIMARY KEY (conv, kind, key)) WITH speculative_retry = '15ms' AND gc_grace_seconds = 1296000;
+CREATE TABLE IF NOT EXISTS z_1.row_by_bucket (conv blob, bucket int, kind tinyint, key blob, value blob, PRIMARY KEY ((conv, bucket), kind, key)) WITH speculative_retry = '15ms' AND gc_grace_seconds = 1296000;
+CREATE TABLE IF NOT EXISTS z_1.row_by_sender (conv blob, sender text, part tinyint, kind tinyint, key blob, value blob, PRIMARY KEY ((conv, sender, part), kind, key)) WITH speculative_retry = '15ms' AND default_time_to_live = 2592000 AND gc_grace_seconds = 1296000;

@@ -1,0 +1,168 @@
+//! Every version must open the data directory, the backup and the device keys that each earlier
+//! release wrote. `tests/releases/create` stores them in `tests/releases/VERSION.tar.gz`.
+
+mod content;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use hearth_stories::e2ee::Offline;
+use hearth_stories::mesh::{Mesh, hearth};
+use hearth_stories::user::User;
+use hearth_stories::{erasure, eventually, http};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// Fields that depend on the time or the port, or that a restore changes.
+const VARIABLE_FIELDS: [&str; 8] =
+    ["url", "thumbnail_url", "expires_at_ms", "effective_ms", "lag_ms", "epoch", "era", "next"];
+
+/// The file `expected.json` of an archive. New fields need a default.
+#[derive(Default, Serialize, Deserialize)]
+struct Expected {
+    reads: Vec<Read>,
+    /// A multi-region group, its number of messages, and the path of its incoming webhook.
+    group: String,
+    messages: u64,
+    hook: String,
+    /// A file in the encrypted zone.
+    media_id: String,
+    /// An end-to-end encrypted group.
+    mls_group: String,
+}
+
+/// A `GET` request of an admin, and the release's response.
+#[derive(Serialize, Deserialize)]
+struct Read {
+    tenant: String,
+    path: String,
+    response: Value,
+}
+
+fn admin(mesh: &Mesh, tenant: &str) -> User {
+    User::with_roles(mesh, tenant, erasure::ADMIN, &["tenant_admin", "compliance"])
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {output:?}");
+}
+
+fn copy(from: &Path, to: &Path) {
+    run(Command::new("cp").arg("-a").arg(from.join(".")).arg(to));
+}
+
+fn archives() -> Vec<PathBuf> {
+    let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    let archives: Vec<_> = paths.filter(|it| it.extension().is_some_and(|it| it == "gz")).collect();
+    assert!(!archives.is_empty());
+    archives
+}
+
+fn unpack(archive: &Path) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    run(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir.path()));
+    dir
+}
+
+/// Returns the first part of `old` that `new` lacks. Later versions may add fields.
+fn difference(old: &Value, new: &Value) -> Option<String> {
+    match (old, new) {
+        (Value::Object(old), Value::Object(_)) => {
+            let mut fields = old.iter().filter(|(name, _)| !VARIABLE_FIELDS.contains(&&***name));
+            fields.find_map(|(name, old)| Some(format!(".{name}{}", difference(old, &new[name])?)))
+        }
+        (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
+            let mut items = old.iter().zip(new).enumerate();
+            items.find_map(|(n, (old, new))| Some(format!("[{n}]{}", difference(old, new)?)))
+        }
+        _ => (old != new).then(|| format!(" was {old}, but is {new}")),
+    }
+}
+
+/// Checks that a mesh has the content of an unpacked archive, and continues to work with it.
+async fn verify(mesh: &Mesh, unpacked: &Path) {
+    let expected = fs::read(unpacked.join("expected.json")).unwrap();
+    let expected: Expected = serde_json::from_slice(&expected).unwrap();
+    let (keeper, sealed) = (admin(mesh, "demo"), admin(mesh, "demo-eu"));
+    for read in &expected.reads {
+        let reader = if read.tenant == "demo" { &keeper } else { &sealed };
+        let difference = difference(&read.response, &reader.get(&read.path).await);
+        assert_eq!(difference, None, "{}", read.path);
+    }
+    assert_eq!(sealed.download(&expected.media_id).await.body(), content::FILE);
+    keeper.expect_hits(content::RARE_WORD, &[content::RARE_WORD]).await;
+    for (user, code) in [(content::ERASED, "erased"), (content::SUSPENDED, "forbidden")] {
+        let user = User::new(mesh, "us-east", "demo", user);
+        assert_eq!(user.code("GET", "/v1/inbox", Value::Null).await, code);
+    }
+    sealed.request_ok("POST", "/v1/login", content::login()).await;
+
+    assert_eq!(keeper.send(&expected.group, "new").await, expected.messages + 1);
+    let posted = http::post(&keeper.edge, &expected.hook, "", json!({"body": "new"})).await;
+    assert_eq!(posted.body["seq"], expected.messages + 2, "{posted:?}");
+
+    let device = Offline::new(mesh, content::DEVICE_OWNER);
+    copy(&unpacked.join("device"), device.dir());
+    let (device, id) = (device.connect().await, expected.mls_group.parse().unwrap());
+    device.send(id, "new").await;
+    assert_eq!(device.read(id).await, [content::SECRET, "new"]);
+
+    let erasure = erasure::request(&keeper, json!({"user_id": erasure::USER})).await;
+    erasure::until_state(&keeper, &erasure, "hidden").await;
+    eventually("the erased messages to leave the index", || async {
+        keeper.search_page(erasure::TEXT).await["hits"][0].is_null().then_some(())
+    })
+    .await;
+    mesh.purge("global");
+}
+
+// Each test has its own witnesses, because it would otherwise find that another copy has run since.
+async fn open_data_directory(archive: &Path) {
+    let (unpacked, data) = (unpack(archive), tempfile::tempdir().unwrap());
+    copy(&unpacked.path().join("data"), data.path());
+    let mesh = Mesh::up_with_witnesses(data, &unpacked.path().join("witnesses"));
+    verify(&mesh, unpacked.path()).await;
+}
+
+async fn restore_backup(archive: &Path) {
+    let (unpacked, data) = (unpack(archive), tempfile::tempdir().unwrap());
+    let (backups, witnesses) = (unpacked.path().join("backups"), unpacked.path().join("witnesses"));
+    let mut restore = Command::new(hearth());
+    restore.args(["backup", "restore", "--from"]).arg(backups).arg("--data").arg(data.path());
+    run(restore.env("HEARTH_WITNESS_DIR", &witnesses));
+    verify(&Mesh::up_with_witnesses(data, &witnesses), unpacked.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_data_directory_of_every_release_opens() {
+    for archive in archives() {
+        Box::pin(open_data_directory(&archive)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_every_release_is_restored() {
+    for archive in archives() {
+        Box::pin(restore_backup(&archive)).await;
+    }
+}
+
+/// Keeps the archive at `HEARTH_RELEASE_ARCHIVE`, if that is set.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn the_archive_for_the_next_release_can_be_created() {
+    let (dir, archive) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+    Box::pin(content::write(dir.path())).await;
+    let mut tar = Command::new("tar");
+    tar.args(["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-czf"]);
+    run(tar.arg(archive.path()).arg("-C").arg(dir.path()).arg("."));
+    Box::pin(open_data_directory(archive.path())).await;
+    Box::pin(restore_backup(archive.path())).await;
+    if let Some(path) = std::env::var_os("HEARTH_RELEASE_ARCHIVE") {
+        fs::write(path, fs::read(archive.path()).unwrap()).unwrap();
+    }
+}
