@@ -81,6 +81,8 @@ async fn a_restored_hold_does_not_copy_a_user_who_was_erased_before_it() {
     let token = mesh.run_ok(&["token", "--user", USER, "--device", DEVICE]);
     let user = User::with_token(officer.edge.clone(), token.trim().to_owned());
     let scenario = Box::pin(Scenario::plant(user, officer.clone())).await;
+    // The deletions in a moved conversation name their files.
+    mesh.run_ok(&["conversation", "move", &scenario.conversations[0], "--to", "us-east"]);
     let backups = Backups::of(&mesh);
     let erasure = scenario.erase().await;
     let hold = officer.start_job("legal_hold", json!({"name": "books", "tenant": true})).await;
@@ -90,8 +92,9 @@ async fn a_restored_hold_does_not_copy_a_user_who_was_erased_before_it() {
     backups.restore(&mesh, "global");
     mesh.start();
     until_state(&officer, &erasure, "hidden").await;
-    let records = copy_of(&officer, &hold).await.entries.remove("records.jsonl").unwrap();
-    assert!(records.contains(CONTROL));
+    let copy = copy_of(&officer, &hold).await;
+    let records = &copy.entries["records.jsonl"];
+    assert!(records.contains(CONTROL) && copy.files().is_empty(), "{:?}", copy.files());
     let is_personal = |line: &&str| MARKERS.iter().any(|marker| line.contains(marker));
     assert_eq!(records.lines().filter(is_personal).collect::<Vec<_>>(), [""; 0]);
 }

@@ -1,7 +1,7 @@
 //! Follows the log and copies the changes of held conversations. For a tenant without holds, it
 //! costs a node one table read per second while that tenant is writing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ use super::index::{Entry, Index};
 use super::segment::{Batch, Source};
 use super::vault::Vault;
 use super::{Hold, Scope, cached, ledger, snapshot, whole_tenant};
-use crate::Shared;
-use crate::erasure_queue::erased_ms;
+use crate::history::author;
+use crate::{Shared, erasure_queue};
 
 /// The consumer stops reading the log while this many bytes are waiting to be written.
 const PENDING_BYTES_MAX: usize = 1 << 20;
@@ -31,6 +31,8 @@ pub(crate) struct Copier {
     shared: Arc<Shared>,
     index: Index,
     queue: Arc<Queue>,
+    /// The last erased user that was looked up, because an erasure makes long runs of changes.
+    last_erased: Mutex<Option<(Subject, u64)>>,
 }
 
 /// A tenant, its hold, the conversation and the source of the records.
@@ -70,7 +72,12 @@ impl Consumer for Copier {
 
 impl Copier {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, index: Index::default(), queue: Arc::default() }
+        Self {
+            shared,
+            index: Index::default(),
+            queue: Arc::default(),
+            last_erased: Mutex::default(),
+        }
     }
 
     async fn process(
@@ -98,6 +105,7 @@ impl Copier {
                 // After a move, the previous shard's consumer may not have reached the message yet.
                 if let Event::Revised(revised) = &change.event
                     && id.shard != context.shard()
+                    && copy.event == change.event
                 {
                     batch.files.extend(revised.detached.iter().map(ToString::to_string));
                 }
@@ -124,17 +132,27 @@ impl Copier {
         hold: &Hold,
         change: &Change,
     ) -> Result<Change, Refusal> {
-        let (mut copy, named) = (change.clone(), named_users(&change.event));
-        if !named.iter().any(UserId::is_erased) {
+        let mut copy = change.clone();
+        if !named_users(&change.event).iter().any(UserId::is_erased) {
             return Ok(copy);
         }
-        for user in BTreeSet::from_iter(named).iter().filter(|user| !user.is_erased()) {
-            let erased_ms = erased_ms(&self.shared, tenant, &Subject::of(tenant, user)).await?;
-            if erased_ms.is_some_and(|erased_ms| erased_ms < hold.placed_ms) {
+        let users = author(&change.event).into_iter().chain(removed_members(&change.event));
+        for user in users.filter(|user| !user.is_erased()).collect::<Vec<_>>() {
+            if self.erased_ms(tenant, user).await?.is_some_and(|it| it < hold.placed_ms) {
                 remove_user(&mut copy.event, copy.ver, user);
             }
         }
         Ok(copy)
+    }
+
+    async fn erased_ms(&self, tenant: &TenantId, user: &UserId) -> Result<Option<u64>, Refusal> {
+        let subject = Subject::of(tenant, user);
+        if let Some((_, ms)) = self.last_erased.lock().as_ref().filter(|(it, _)| *it == subject) {
+            return Ok(Some(*ms));
+        }
+        let erased_ms = erasure_queue::erased_ms(&self.shared, tenant, &subject).await?;
+        *self.last_erased.lock() = erased_ms.map(|ms| (subject, ms));
+        Ok(erased_ms)
     }
 
     /// Waits out an outage instead of failing, because most tenants have no holds.
@@ -272,4 +290,8 @@ fn added_members(event: &Event) -> &[(UserId, Role)] {
         return &created.members;
     }
     if let Event::MembersChanged(changed) = event { &changed.added } else { &[] }
+}
+
+fn removed_members(event: &Event) -> &[UserId] {
+    if let Event::MembersChanged(changed) = event { &changed.removed } else { &[] }
 }
