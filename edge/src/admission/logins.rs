@@ -18,8 +18,8 @@ use wire::{ErrorCode, TenantId};
 
 const PASSWORD_CALLS_MAX: usize = 6;
 const REFRESH_CALLS_MAX: usize = 24;
-/// The shortest turn, which is about the time of a password hash. Calls that are refused without a
-/// hash would otherwise run as fast as a flood from many addresses can make them.
+/// The shortest turn of a call that grants nothing, which is about the time of a password hash.
+/// Those that need no hash would otherwise run as fast as a flood from many addresses makes them.
 pub(crate) const TURN_MIN: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(30);
 const FAMILIAR_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");

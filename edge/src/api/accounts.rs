@@ -188,8 +188,12 @@ async fn call_in_turn(
     let owned = shared.clone();
     shared.env.tasks.spawn_until_stop("login", async move {
         let shortest_turn = tokio::time::sleep(TURN_MIN);
-        _ = sender.send(call(&owned, head, body).await);
-        shortest_turn.await;
+        let reply = call(&owned, head, body).await;
+        let is_granted = reply.as_ref().is_ok_and(|it| !it.is_empty() && *it != "null");
+        _ = sender.send(reply);
+        if !is_granted {
+            shortest_turn.await;
+        }
         drop(turn);
     });
     receiver.await.map_err(|_| Refused::new(ErrorCode::Draining, "this edge is stopping"))?
