@@ -87,8 +87,9 @@ impl Schedule {
             }
             ensure!(
                 identity.is_some() || !self.history.last_success_ms.contains_key(&zone.name),
-                "zone {} has lost its whole database, but it has backups. Fix: move {} away and run \
-                 `{}`; or start without --backup-to to give the data up",
+                "zone {} has lost its whole database, but it has backups. Fix: move {} away, except \
+                 for any `ledger` directories, and run `{}`; or start without --backup-to \
+                 to give the data up",
                 zone.name,
                 resources.data_dir.display(),
                 restore_command(&self.to, &resources.data_dir)
