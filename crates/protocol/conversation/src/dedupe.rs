@@ -258,6 +258,7 @@ fn key_hash(sender: &UserId, client_msg_id: &ClientMsgId) -> u64 {
 #[cfg(test)]
 mod tests {
     use wire::codec::Unknown;
+    use wire::command::Edit;
     use wire::message::{Body, Opaque};
 
     use super::*;
@@ -339,5 +340,35 @@ mod tests {
         }
         // Fingerprints are stored, so this value must not change when the hash library is upgraded.
         assert_eq!(fingerprint(&draft), 0x63f0_8fb2_c523_736f);
+    }
+
+    #[test]
+    fn different_amendments_have_different_fingerprints() {
+        let edit = |keeps_mentions, keeps_meta| {
+            let draft = Draft::text(ClientMsgId::new("x").unwrap(), "ab");
+            Amendment::Edit(Edit { draft, keeps_mentions, keeps_meta })
+        };
+        let react = |active| Amendment::React { emoji: "👍".into(), active };
+        let amendments = [
+            edit(false, false),
+            edit(true, false),
+            edit(false, true),
+            edit(true, true),
+            react(true),
+            react(false),
+            Amendment::Delete,
+        ];
+        let hashes = amendments.each_ref().map(|it| fingerprint_of_amendment(1, it));
+        assert_eq!(HashSet::from(hashes).len(), amendments.len());
+    }
+
+    #[test]
+    fn a_hash_collision_is_not_a_duplicate() {
+        let ((sender, id), (other_sender, other_id)) = (send_key(0), send_key(1));
+        for cached in [(sender.clone(), other_id, entry(1)), (other_sender, id.clone(), entry(1))] {
+            let mut dedupe = Dedupe::complete();
+            dedupe.recent.insert(key_hash(&sender, &id), cached);
+            assert_eq!(dedupe.find(&sender, &id), None);
+        }
     }
 }

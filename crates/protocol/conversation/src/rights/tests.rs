@@ -1,5 +1,8 @@
 use std::fmt::Write as _;
 
+use wire::change::Setting;
+use wire::command::Actor;
+
 use super::*;
 
 const PAGE: &str = "../../../docs/reference/permissions.md";
@@ -48,6 +51,56 @@ fn a_tenant_admin_manages_the_members_of_groups_and_reads_nothing() {
         allowed(Standing { kind: Some(ConversationKind::Direct), ..tenant_admin() }).is_empty()
     );
     assert!(allowed(in_group(None)).is_empty());
+}
+
+#[test]
+fn a_blocked_user_can_withdraw_content_but_not_add_any() {
+    use Action::{DeleteOwn, Edit, Pin, Post, React, Read, RemoveOwnReaction};
+    let kind = Some(ConversationKind::Direct);
+    let blocked =
+        Standing { kind, counterpart: Counterpart::Blocking, ..in_group(Some(Role::Member)) };
+    for action in [Read, DeleteOwn, RemoveOwnReaction] {
+        assert_eq!(check(&blocked, action), Ok(()), "{action:?}");
+    }
+    for action in [Post, Edit, Pin, React] {
+        assert_eq!(check(&blocked, action).unwrap_err().code, ErrorCode::Blocked, "{action:?}");
+    }
+}
+
+#[test]
+fn a_direct_conversation_has_no_links_roles_or_settings() {
+    use Action::{ChangeAppSettings, Leave, LowerOwnRole, RevokeOwnInvite};
+    let direct = |standing| Standing { kind: Some(ConversationKind::Direct), ..standing };
+    let member = in_group(Some(Role::Member));
+    for (standing, action) in [
+        (member, Leave),
+        (member, RevokeOwnInvite),
+        (member, LowerOwnRole),
+        (app(), ChangeAppSettings),
+    ] {
+        let refused = check(&direct(standing), action).map_err(|it| it.code);
+        assert_eq!(refused, Err(ErrorCode::BadRequest), "{action:?}");
+    }
+}
+
+#[test]
+fn tenant_rights_follow_the_roles_and_the_user_of_a_token() {
+    for (role, may_erase) in [("tenant_admin", true), ("moderator", false), ("unknown", false)] {
+        assert_eq!(check_tenant(&[role], Action::Erase).is_ok(), may_erase, "{role}");
+    }
+    for (user, is_app) in [("app:", true), ("ann", false)] {
+        let actor =
+            Actor { tenant: "demo".parse().unwrap(), user: user.parse().unwrap(), device: None };
+        assert_eq!(check_app(&actor).is_ok(), is_app, "{user}");
+    }
+}
+
+#[test]
+fn an_archive_has_the_reserved_name_and_no_other_member_or_setting() {
+    assert!(archive::is_archive("hearth:archive", 0, &[]));
+    assert!(!archive::is_archive("tea", 0, &[]));
+    assert!(!archive::is_archive("hearth:archive", 1, &[]));
+    assert!(!archive::is_archive("hearth:archive", 0, &[Setting::JoinPolicy(JoinPolicy::Open)]));
 }
 
 fn cell(standing: Standing, action: Action) -> &'static str {

@@ -1,6 +1,7 @@
 mod amend;
 mod channel;
 mod conflicts;
+mod expiry;
 mod freeze;
 mod invites;
 mod open;
@@ -26,6 +27,7 @@ use wire::limits::{
     META_BYTES,
 };
 use wire::message::{Body, Opaque, Sealed};
+use wire::signal::TypingDraft;
 use wire::{ClientMsgId, ConversationKind, Durability, RegionId, ShardId, Slot, ZoneId};
 
 use super::*;
@@ -93,6 +95,14 @@ fn run(conversation: &mut Conversation, by: &str, command: impl Into<Command>) -
         }
     }
     decision
+}
+
+/// Returns the last event of a commit.
+fn committed(decision: Decision) -> Event {
+    match decision {
+        Decision::Commit(mut changes) => changes.pop().unwrap().event,
+        other => panic!("not committed: {other:?}"),
+    }
 }
 
 fn code(decision: Decision) -> ErrorCode {
@@ -399,7 +409,12 @@ fn draft_limits_are_enforced() {
     let (nonce, ciphertext) = (vec![1].into(), vec![2].into());
     let sealed = Sealed { key_id: "k".into(), nonce, ciphertext };
     let newer = Unknown::new(4711, &b"of a newer node"[..]);
+    let mut fields = Vec::new();
+    ok.write_fields(&mut fields);
+    // No attachments, and then the fields of a newer node.
+    fields.extend([0; 1 + BODY_BYTES + 1]);
     let cases = [
+        (Draft::read_fields(&fields).unwrap(), ErrorCode::TooLarge),
         (Draft { body: "".into(), ..ok.clone() }, ErrorCode::BadRequest),
         (Draft { body: "x".repeat(BODY_BYTES + 1).into(), ..ok.clone() }, ErrorCode::TooLarge),
         (Draft { body: opaque(0), ..ok.clone() }, ErrorCode::BadRequest),
@@ -427,6 +442,22 @@ fn draft_limits_are_enforced() {
         ..ok
     };
     assert_eq!(ack(&run(&mut group, "bob", UserCommand::Send(largest))).seq, 2);
+}
+
+#[test]
+fn only_bots_and_the_backend_stream_replies_of_limited_size_without_encryption() {
+    let (plain, last) = (group().id(), BODY_BYTES as u64 - 2);
+    for (sender, conversation, offset, expected) in [
+        ("bot:1", plain, last, Ok(())),
+        ("app:", plain, 0, Ok(())),
+        ("ann", plain, 0, Err(ErrorCode::Forbidden)),
+        ("bot:1", plain.encrypted(), 0, Err(ErrorCode::Unsupported)),
+        ("bot:1", plain, last + 1, Err(ErrorCode::TooLarge)),
+    ] {
+        let part = TypingDraft { client_msg_id: "r".parse().unwrap(), offset, text: "hi".into() };
+        let checked = check_stream(&user(sender), &conversation, Some(&part));
+        assert_eq!(checked.map_err(|it| it.code), expected, "{sender} at {offset}");
+    }
 }
 
 #[test]

@@ -150,3 +150,23 @@ fn a_waiting_event_loses_the_id_of_an_erased_user_and_keeps_its_text() {
         }
     }
 }
+
+#[test]
+fn an_expired_message_leaves_only_its_seq_and_its_amendments_only_their_ver() {
+    assert_eq!(expired_placeholder(&sent(3), 4), Some(change(Event::expired_message(3))));
+    assert_eq!(expired_placeholder(&revised(3, None), 4), Some(change(Event::hidden())));
+    assert_eq!(expired_placeholder(&sent(4), 4), None);
+    assert_eq!(expired_placeholder(&pinned(4, vec![3, 4]), 4), None);
+}
+
+#[test]
+fn a_reply_without_its_content_stays_in_its_thread() {
+    let mut reply = message(3);
+    (reply.draft.thread, reply.draft.reply_to) = (Some(1), Some(2));
+    let (envelope, deleted) = (redact::envelope(&reply).draft, redact::tombstone(&reply, 1).draft);
+    assert_eq!(
+        (envelope.thread, envelope.reply_to, envelope.body.text()),
+        (Some(1), Some(2), Some(""))
+    );
+    assert_eq!((deleted.thread, deleted.body.text()), (Some(1), Some("")));
+}

@@ -10,6 +10,7 @@
 
 mod index;
 mod properties;
+mod rules;
 mod shard;
 mod targets;
 

@@ -1,7 +1,7 @@
 //! Tests for edits, deletions, reactions and thread replies.
 
 use wire::change::Reacted;
-use wire::command::Amendment;
+use wire::command::{Amendment, Edit};
 
 use super::*;
 
@@ -117,6 +117,24 @@ fn only_the_author_can_edit_a_message() {
         code(run_logged(&mut group, &mut log, "bob", edit("e-6", 2, ""))),
         ErrorCode::BadRequest
     );
+}
+
+#[test]
+fn an_edit_keeps_only_the_mentions_and_meta_that_it_omits() {
+    let content = |id, name: &str| Draft {
+        mentions: vec![user(name)],
+        meta: Some(name.into()),
+        ..draft(id, "x")
+    };
+    for (keeps_mentions, keeps_meta, mention, meta) in
+        [(true, false, "old", "new"), (false, true, "new", "old")]
+    {
+        let (mut group, mut log) = (group(), Vec::new());
+        run_logged(&mut group, &mut log, "bob", UserCommand::Send(content("m", "old")).into());
+        let edit = Amendment::Edit(Edit { draft: content("e", "new"), keeps_mentions, keeps_meta });
+        let edited = revised(&run_logged(&mut group, &mut log, "bob", amend("e", 1, edit))).draft;
+        assert_eq!((edited.mentions, edited.meta), (vec![user(mention)], Some(meta.into())));
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! a fork and its salvage must end in the same state as running the same requests in real-time
 //! order.
 
-use wire::change::{JoinPolicy, RestrictionKind, Setting};
+use wire::change::{HistoryVisibility, JoinPolicy, RestrictionKind, Setting};
 
 use super::amend::{delete, edit, react, read};
 use super::freeze::freeze;
@@ -11,6 +11,8 @@ use super::reactions::remove;
 use super::restrictions::restrict;
 use super::succession::{as_tenant_admin, assign};
 use super::*;
+use crate::log::LogFrame;
+use crate::visibility::Viewer;
 
 /// One region's copy of a group, driven as its shard owner would.
 #[derive(Clone)]
@@ -324,6 +326,92 @@ fn a_stranded_reply_follows_its_stranded_root_to_the_new_seq() {
         survivor.salvage(&lost.log[1..]);
         let Message { draft, reply_no, .. } = survivor.message(4);
         assert_eq!((draft.thread, draft.reply_to, reply_no), (Some(3), Some(3), Some(1)));
+    }
+}
+
+#[test]
+fn stranded_amendments_find_a_message_from_before_the_fork_and_one_resent_before_a_takeover() {
+    let mut lost = Side::new();
+    let mut survivor = lost.successor();
+    lost.run("bob", send("second", "helo"));
+    lost.run("ann", edit("e-1", 1, "older"));
+    lost.run("bob", edit("e-2", 2, "hello"));
+    survivor.run("ann", send("other", "meanwhile"));
+    survivor.run("bob", send("second", "helo"));
+    survivor.state = Conversation::load(survivor.state.id(), rows_of(&survivor.state));
+    let mut messages = StrandedMessages::default();
+    let mut batch = Conflicts::new(at(1, 1));
+    lost.log[1..].iter().for_each(|change| batch.track(change, &mut messages));
+    survivor.log[1..].iter().for_each(|change| batch.observe(change));
+    survivor.state.load_conflicts(batch);
+    let target = |change| survivor.state.needs_message_to_recover(change, messages.first_seq());
+    assert_eq!([2, 3].map(|n| target(&lost.log[n]).map(|it| it.seq)), [Some(1), Some(3)]);
+}
+
+#[test]
+fn a_stranded_message_and_its_edits_are_replayed_with_their_final_content() {
+    for (last, text) in [(edit("last", 1, "30"), "30"), (delete("last", 1), "")] {
+        let mut lost = Side::new();
+        lost.run("ann", edit("e", 1, "20"));
+        lost.run("ann", last);
+        let changes = lost.log.clone();
+        let frame =
+            LogFrame { epoch: Epoch(1), slot: Slot(7), ts_ms: NOW, changes, receipts: vec![] };
+        let mut revisions = FinalRevisions::default();
+        revisions.observe(&frame);
+        let frames = [0, 1, 2].map(|n| revisions.frame_after(&lost.log[n]));
+        assert_eq!(frames, [Some(frame.at()), Some(frame.at()), None]);
+        let replayed = |n: usize| FinalRevisions::apply(&frame, lost.log[n].clone().into_change());
+        assert_eq!(replayed(0).unwrap().event.message().unwrap().draft.body.text(), Some(text));
+        match replayed(1).unwrap().event {
+            Event::Revised(edit) => assert_eq!(edit.message.draft.body.text(), Some("30")),
+            Event::Scrubbed(removal) => assert_eq!((text, removal.rows.len()), ("", 1)),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_stranded_deletion_releases_the_files_of_a_message_that_is_recovered_as_deleted() {
+    let mut lost = Side::new();
+    let mut survivor = lost.successor();
+    let attachments = vec![wire::message::Attachment::unresolved("med_1")];
+    lost.run("bob", UserCommand::Send(Draft { attachments, ..draft("picture", "") }));
+    lost.run("bob", delete("d", 2));
+    let event = Event::Message(lost.message(2));
+    survivor.salvage(&[Change { event, ..*lost.log[1] }.into(), lost.log[2].clone()]);
+    assert!(matches!(&survivor.log[2].event, Event::Revised(it) if it.detached == ["med_1"]));
+}
+
+#[test]
+fn a_recovered_message_is_withheld_from_those_who_joined_since_if_history_is_hidden() {
+    let mut lost = Side::new();
+    let hidden = Setting::HistoryVisibility(HistoryVisibility::Joined);
+    lost.run("ann", UserCommand::ChangeSettings(vec![hidden]));
+    let mut survivor = lost.successor();
+    lost.run("ann", send("second", "secret"));
+    survivor.run("ann", members(&["eve"], &[], &[]));
+    survivor.salvage(&lost.log[2..]);
+    let sees = |name| Viewer::member(&user(name)).notices(&survivor.message(2));
+    assert_eq!(["ann", "bob", "eve"].map(sees), [true, true, false]);
+}
+
+#[test]
+fn a_stranded_removal_outlasts_its_requesters_role_but_an_addition_only_their_departure() {
+    for (by, request, is_added) in [
+        ("bob", UserCommand::Leave { barred: Vec::new() }.into(), true),
+        ("ann", members(&[], &["bob"], &[]), false),
+        ("ann", members(&[], &[], &[("bob", Role::Member)]), false),
+        ("ann", restrict("bob", Some(RestrictionKind::Mute)), false),
+    ] {
+        let mut lost = Side::new();
+        lost.run("ann", members(&["cid"], &[], &[("bob", Role::Admin)]));
+        let mut survivor = lost.successor();
+        lost.run("bob", members(&["eve"], &["cid"], &[]));
+        survivor.run(by, request.clone());
+        survivor.salvage(&lost.log[2..]);
+        let is_member = |name| survivor.state.members.contains_key(&user(name));
+        assert_eq!(["cid", "eve"].map(is_member), [false, is_added], "{request:?}");
     }
 }
 

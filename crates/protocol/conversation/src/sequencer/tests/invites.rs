@@ -136,3 +136,52 @@ fn a_join_from_a_lost_region_is_recovered_and_counted_once() {
     run(&mut survivor, "dan", join(1));
     assert_eq!(code(run(&mut survivor, "eve", join(1))), ErrorCode::InviteUsedUp);
 }
+
+#[test]
+fn a_removed_member_can_return_only_by_a_newer_link() {
+    let mut group = group();
+    run(&mut group, "ann", invite(1, None));
+    run(&mut group, "ann", UserCommand::change_members(vec![], vec![user("bob")], vec![]));
+    run(&mut group, "ann", invite(2, None));
+    assert_eq!(code(run(&mut group, "bob", join(1))), ErrorCode::Forbidden);
+    let Event::MembersChanged(joined) = committed(run(&mut group, "bob", join(2))) else {
+        panic!()
+    };
+    assert_eq!(joined.member_count, 2);
+}
+
+#[test]
+fn only_its_creator_or_an_admin_can_revoke_a_link() {
+    let mut group = group();
+    run(&mut group, "ann", invite(1, None));
+    for by in ["bob", "eve"] {
+        assert_eq!(code(run(&mut group, by, revoke(Some(1)))), ErrorCode::Forbidden, "{by}");
+    }
+    run(&mut group, "ann", UserCommand::Leave { barred: Vec::new() });
+    assert_eq!(run(&mut group, "ann", revoke(Some(1))), Decision::AlreadyApplied(Outcome::Noted));
+}
+
+#[test]
+fn a_recovered_link_replaces_no_other_and_is_older_than_a_removal_after_the_fork() {
+    let (mut lost, mut survivor) = (group(), group());
+    run(&mut lost, "ann", send("m", "hi"));
+    let Decision::Commit(changes) = run(&mut lost, "ann", invite(1, None)) else { panic!() };
+    run(&mut survivor, "ann", UserCommand::change_members(vec![], vec![user("bob")], vec![]));
+    run(&mut survivor, "ann", invite(2, None));
+    let recovered = survivor.recover(context(NOW, 2), &changes[0], None, 1).unwrap();
+    survivor.apply(&recovered, at(2, 9)).unwrap();
+    assert_eq!(code(decide_after(&survivor, 0, "bob", join(1))), ErrorCode::Forbidden);
+    for n in [1, 2] {
+        assert!(matches!(decide_after(&survivor, 0, "eve", join(n)), Decision::Commit(_)), "{n}");
+    }
+}
+
+#[test]
+fn links_are_listed_in_the_order_of_their_creation() {
+    let mut group = group();
+    run(&mut group, "ann", invite(2, None));
+    run(&mut group, "ann", invite(1, None));
+    let Answer::Invites(listed) = group.list_invites(NOW) else { panic!() };
+    let listed: Vec<_> = listed.iter().map(|it| (it.key, it.created_ver)).collect();
+    assert_eq!(listed, [(key(2), 2), (key(1), 3)]);
+}

@@ -1,7 +1,7 @@
 //! Tests for a user's profile, settings and blocks.
 
 use wire::change::{Joined, StreamPosition, UserEvent};
-use wire::command::Amendment;
+use wire::command::{Amendment, TextField};
 use wire::limits::{BLOCKS, DISPLAY_NAME_BYTES, PINNED_CONVERSATIONS};
 use wire::person::{ConversationSettings, ConversationSettingsChange, ProfileChange};
 
@@ -18,6 +18,14 @@ fn stream() -> Conversation {
 fn direct() -> Conversation {
     let key = ConversationId::direct_key(&actor("ann").tenant, &user("ann"), &user("bob"));
     Conversation::empty(id(ConversationKind::Direct, key))
+}
+
+/// Returns the empty part of the directory that lists `ann`.
+fn directory() -> Conversation {
+    let tenant = actor("ann").tenant;
+    let part = wire::directory::Catalog::Users.part_of(&tenant, &user("ann"));
+    let key = ConversationId::directory_key(&tenant, part);
+    Conversation::empty(id(ConversationKind::People, key))
 }
 
 fn block(other: &str, active: bool) -> UserCommand {
@@ -88,6 +96,43 @@ fn a_profile_change_creates_the_user_stream_and_repeating_it_changes_nothing() {
         ("x".repeat(DISPLAY_NAME_BYTES + 1), ErrorCode::TooLarge),
     ] {
         assert_eq!(code(run(&mut stream, "ann", set_name(&name))), expected);
+    }
+}
+
+#[test]
+fn every_profile_change_has_a_later_time_and_only_a_new_name_updates_the_directory() {
+    let (mut stream, mut last_ms) = (stream(), 0);
+    let (text, none) = (|| Some("x".into()), ProfileChange::default);
+    for (change, has_new_name) in [
+        (ProfileChange { status_text: Some("first".into()), ..none() }, true),
+        (ProfileChange { display_name: text(), ..none() }, true),
+        (ProfileChange { username: text(), ..none() }, true),
+        (ProfileChange { status_text: text(), ..none() }, false),
+    ] {
+        let event = committed(run(&mut stream, "ann", UserCommand::ChangeProfile(change)));
+        let Event::User(UserEvent::ProfileChanged(changed)) = event else { panic!("{event:?}") };
+        assert_eq!(changed.has_new_name, has_new_name, "{changed:?}");
+        assert!(changed.profile.changed_ms > last_ms);
+        last_ms = changed.profile.changed_ms;
+    }
+}
+
+#[test]
+fn moderation_resets_a_text_unless_it_has_changed_since() {
+    let mut stream = stream();
+    let text = |text: &str| Some(text.into());
+    let (display_name, username, status_text) = (text("a"), text("b"), text("c"));
+    let change = ProfileChange { display_name, username, status_text, ..ProfileChange::default() };
+    run(&mut stream, "ann", UserCommand::ChangeProfile(change));
+    for (field, text, expected) in [
+        (TextField::DisplayName, "former", ["a", "b", "c"]),
+        (TextField::DisplayName, "a", ["", "b", "c"]),
+        (TextField::Username, "b", ["", "", "c"]),
+        (TextField::StatusText, "c", ["", "", ""]),
+    ] {
+        run(&mut stream, "ann", MeshCommand::ResetText { field, text: text.into() });
+        let profile = stream.person().profile();
+        assert_eq!([&*profile.display_name, &profile.username, &profile.status_text], expected);
     }
 }
 
@@ -209,13 +254,20 @@ fn per_conversation_settings_survive_leaving_the_conversation() {
     assert!(lines[0].settings.pinned && stream.inbox().count() == 1);
 }
 
+#[test]
+fn a_directory_finds_a_user_by_name_username_and_id() {
+    let (mut directory, since) = (directory(), note_position(2));
+    let (display_name, username) = ("Queen".into(), "stuart".into());
+    run(&mut directory, "ann", MeshCommand::NoteListed { display_name, username, since });
+    for query in ["queen", "stuart", "ann"] {
+        assert_eq!(directory.directory().find(query, None, 9), [(query.into(), user("ann"))]);
+    }
+}
+
 /// Name updates are sent to a directory's original shard and do not follow redirects.
 #[test]
 fn a_directory_cannot_be_moved() {
-    let tenant = actor("ann").tenant;
-    let part = wire::directory::Catalog::Users.part_of(&tenant, &user("ann"));
-    let key = ConversationId::directory_key(&tenant, part);
-    let mut directory = Conversation::empty(id(ConversationKind::People, key));
+    let mut directory = directory();
     let since = StreamPosition { epoch: Epoch(1), ver: 2 };
     let listed = MeshCommand::NoteListed { display_name: "Ann".into(), username: "".into(), since };
     assert!(matches!(run(&mut directory, "ann", listed), Decision::Commit(_)));

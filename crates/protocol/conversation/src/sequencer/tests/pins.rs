@@ -6,15 +6,15 @@ use wire::limits::PINS;
 use super::amend::{read, run_logged};
 use super::*;
 
-fn pin(seq: u64, pinned: bool) -> Command {
+pub(super) fn pin(seq: u64, pinned: bool) -> Command {
     UserCommand::Pin { seq, pinned }.into()
 }
 
-fn pins(group: &Conversation) -> Vec<u64> {
+pub(super) fn pins(group: &Conversation) -> Vec<u64> {
     group.outline(REGION).pins
 }
 
-fn with_messages(count: usize) -> Conversation {
+pub(super) fn with_messages(count: usize) -> Conversation {
     let mut group = group();
     for n in 0..count {
         run(&mut group, "ann", send(&format!("m-{n}"), "x"));

@@ -156,3 +156,15 @@ fn the_stranded_changes_of_the_backend_are_recovered_without_a_membership() {
     }
     assert_eq!(Vec::from_iter(away.members().keys()), [&user("cid")]);
 }
+
+#[test]
+fn a_stranded_reply_and_follow_come_after_the_replies_sent_since() {
+    let (mut home, mut away) = forked();
+    let reply = |name| UserCommand::Send(Draft { thread: Some(1), ..draft(name, "re") });
+    let replied = run(&mut home, "bob", reply("lost"));
+    let followed = run(&mut home, "bob", UserCommand::Follow { root: 1 });
+    run(&mut away, "ann", reply("meanwhile"));
+    assert_eq!(recover(&mut away, replied, 2)[0].event.message().unwrap().reply_no, Some(2));
+    let recovered = recover(&mut away, followed, 2);
+    assert!(matches!(&recovered[0].event, Event::Followed(it) if (it.root, it.from_seq) == (1, 4)));
+}

@@ -1,7 +1,9 @@
 //! Single histories for the rules that depend on the clock, on a limit or on an exact interleaving.
 
+use hearth_conversation::shard::Starts;
+use wire::change::MlsGroup;
 use wire::command::{Answer, MlsCommand};
-use wire::{DeviceId, ErrorCode};
+use wire::{DeviceId, Epoch, ErrorCode};
 
 use super::{Mls, State, actor, commit, device, id, publish};
 use crate::search::Model as _;
@@ -48,6 +50,57 @@ fn the_limit_on_resets_survives_a_takeover_and_ends_after_ten_minutes() {
     state.now_ms += MINUTE_MS;
     state.mls(1, reset).unwrap();
     assert_eq!(state.group().generation, 2);
+}
+
+#[test]
+fn a_reset_keeps_only_the_former_group_id_and_the_limits_on_requests() {
+    let mut state = start(false);
+    state.mls(0, MlsCommand::DeleteDevice(DeviceId::new("tablet").unwrap())).unwrap();
+    let last_revocation = state.group().last_revocation;
+    // Only a device in the group, or an admin, may report a commit.
+    let report = |device| MlsCommand::Unprocessable { device, generation: 0, epoch: 1 };
+    let unknown = report(DeviceId::new("tablet").unwrap());
+    assert_eq!(state.mls(1, unknown), Err(ErrorCode::MlsClientMismatch));
+    state.mls(1, report(device())).unwrap();
+    let expected = MlsGroup {
+        generation: 1,
+        id: "g".into(),
+        epoch_ver: state.owner.head_ver(),
+        last_revocation,
+        member_reset_ts_ms: Some(state.now_ms),
+        ..MlsGroup::default()
+    };
+    assert_eq!(state.group(), expected);
+    let same_id = commit(id("commit", 0), expected);
+    assert_eq!(state.mls(0, same_id), Err(ErrorCode::BadRequest));
+}
+
+#[test]
+fn a_reset_by_an_admin_does_not_lift_the_limit_on_resets() {
+    let mut state = start(false);
+    for (user, generation, group_id) in [(1, 0, "h"), (0, 1, "i")] {
+        state.mls(user, MlsCommand::Reset { generation }).unwrap();
+        let mut first = commit(id("commit", user), state.group());
+        let MlsCommand::Commit { verified: Some(verified), .. } = &mut first else { panic!() };
+        verified.group_id = group_id.into();
+        state.mls(0, first).unwrap();
+    }
+    let limited = Answer::RateLimited { retry_after_ms: 10 * MINUTE_MS };
+    assert_eq!(state.mls(1, MlsCommand::Reset { generation: 2 }), Ok(limited));
+}
+
+#[test]
+fn a_group_needs_a_commit_after_a_fork_even_when_the_fork_has_closed() {
+    let (mut state, starts) = (start(false), Starts::default());
+    state.epoch = Epoch(2);
+    let answer = state.owner.mls_group(state.context(&starts), &actor(0), Some(state.epoch));
+    assert!(matches!(answer, Ok(Answer::MlsGroup { group, .. }) if group.needs_commit));
+    assert!(!state.group().needs_commit);
+    let marker = state.owner.mls_fork_marker(state.context(&starts), Some(state.epoch));
+    state.append(Vec::from_iter(marker));
+    assert!(state.group().needs_commit);
+    state.mls(0, commit(id("commit", 0), state.group())).unwrap();
+    assert!(!state.group().needs_commit);
 }
 
 #[test]

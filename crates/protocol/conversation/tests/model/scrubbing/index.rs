@@ -18,7 +18,7 @@ use super::shard::{Rows, Shard, amend, draft, user};
 const SUPERSEDED: ScrubTarget = ScrubTarget::Superseded { after_ver: 0 };
 
 /// Returns a group that cannot fork, so that its scrubs rely on the index.
-fn group() -> Shard {
+pub(super) fn group() -> Shard {
     let mut id = Shard::new(ConversationKind::Group, [1; 16]).id;
     id.shard.durability = Durability::MultiRegion;
     let mut shard = Shard::with_id(id);
@@ -31,6 +31,19 @@ fn commit(shard: &mut Shard, events: impl IntoIterator<Item = Event>) {
     let events = (shard.owner.head_ver() + 1..).zip(events);
     let changes = events.map(|(ver, event)| Change { conversation, ver, epoch, ts_ms, event });
     shard.commit(changes.collect(), Vec::new());
+}
+
+pub(super) fn mls_commit(shard: &mut Shard, info: &'static str) {
+    let group = MlsGroup { epoch_ver: shard.owner.head_ver() + 1, ..MlsGroup::default() };
+    let action = MlsAction::Commit {
+        device: "phone".parse().unwrap(),
+        commit: "commit".into(),
+        group_info: info.into(),
+        sealed: "sealed".into(),
+        previous_ver: 0,
+    };
+    let changed = MlsChanged { group, devices: Vec::new(), request: None, action };
+    commit(shard, [Event::Mls(Box::new(changed))]);
 }
 
 /// Adds a bucket's worth of messages that concern nobody.
@@ -51,13 +64,13 @@ fn pad(shard: &mut Shard) {
     shard.rows.padding.push(shard.log.last().unwrap().at());
 }
 
-fn send(shard: &mut Shard, by: &str, thread: Option<u64>, mentions: &[&str]) -> u64 {
+pub(super) fn send(shard: &mut Shard, by: &str, thread: Option<u64>, mentions: &[&str]) -> u64 {
     let id = format!("m-{}", shard.log.len());
     shard.run(by, UserCommand::Send(Draft { thread, ..draft(&id, "x", mentions) }));
     shard.owner.head_seq()
 }
 
-fn expire(shard: &mut Shard, first_seq: u64) {
+pub(super) fn expire(shard: &mut Shard, first_seq: u64) {
     let last_stamp = Position { epoch: shard.epoch, ..Position::default() };
     let detached = Vec::new();
     shard.try_run("ann", MeshCommand::Expire { first_seq, detached, after_ver: 0, last_stamp });
@@ -187,18 +200,6 @@ proptest! {
 
 #[test]
 fn an_erasure_finds_counts_and_group_infos_in_buckets_that_do_not_name_the_user() {
-    let mls_commit = |shard: &mut Shard, info: &'static str| {
-        let group = MlsGroup { epoch_ver: shard.owner.head_ver() + 1, ..MlsGroup::default() };
-        let action = MlsAction::Commit {
-            device: "phone".parse().unwrap(),
-            commit: "commit".into(),
-            group_info: info.into(),
-            sealed: "sealed".into(),
-            previous_ver: 0,
-        };
-        let changed = MlsChanged { group, devices: Vec::new(), request: None, action };
-        commit(shard, [Event::Mls(Box::new(changed))]);
-    };
     let mut shard = group();
     let seq = send(&mut shard, "ann", None, &[]);
     for name in ["mallory", "bob"] {
@@ -258,6 +259,16 @@ fn the_index_expires_with_the_rows_that_it_lists_and_goes_with_its_group() {
     shard.run("erased:", MeshCommand::Close);
     shard.scrub(&ScrubTarget::Everything);
     assert_eq!(shard.rows.all::<UserIndexRow>(), []);
+}
+
+#[test]
+fn a_partly_expired_bucket_stays_in_the_index() {
+    let mut shard = group();
+    pad(&mut shard);
+    send(&mut shard, "ann", None, &[]);
+    let seq = send(&mut shard, "mallory", None, &[]);
+    expire(&mut shard, seq);
+    assert!(listed(&shard, "mallory").contains(&(IndexedPart::Messages, 1)));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use wire::{ConversationId, ConversationKind, Epoch, ErrorCode, Position, UserId}
 
 use super::shard::{Shard, actor, amend, draft, user, write};
 
-const SUPERSEDED: ScrubTarget = ScrubTarget::Superseded { after_ver: 0 };
+pub(super) const SUPERSEDED: ScrubTarget = ScrubTarget::Superseded { after_ver: 0 };
 
 fn since(ver: u64) -> StreamPosition {
     StreamPosition { epoch: Epoch(1), ver }
@@ -25,7 +25,7 @@ fn error(shard: &mut Shard, by: &str, command: impl Into<Command>) -> Option<Err
 }
 
 #[track_caller]
-fn assert_forgets(shard: &mut Shard, target: &ScrubTarget, gone: &[&str], kept: &str) {
+pub(super) fn assert_forgets(shard: &mut Shard, target: &ScrubTarget, gone: &[&str], kept: &str) {
     gone.iter().for_each(|marker| assert_ne!(shard.rows.find(marker), [], "{marker}"));
     shard.scrub(target);
     gone.iter().for_each(|marker| assert_eq!(shard.rows.find(marker), [], "{marker}"));
