@@ -5,8 +5,7 @@
 //! at most one. A migration must therefore be idempotent, and durable when it returns.
 //!
 //! A migration only adds data, so that the previous release can still open the replica. That
-//! release keeps the count, and readers must tolerate the rows that it writes after a rollback. Any
-//! other change needs a new [format](super::format).
+//! release keeps the count, and readers must tolerate the rows that it writes after a rollback.
 
 use std::io;
 use std::path::Path;
