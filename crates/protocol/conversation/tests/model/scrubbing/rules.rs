@@ -1,4 +1,4 @@
-//! What a scrub forgets and keeps of single changes and rows.
+//! Tests of the data that a scrub removes from individual changes and rows.
 
 use hearth_conversation::dedupe::FORGOTTEN;
 use hearth_conversation::named_users;
