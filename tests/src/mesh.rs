@@ -49,6 +49,12 @@ pub fn hearth() -> &'static Path {
     })
 }
 
+/// Makes every purge of a world's first zone move all full buckets to cold history.
+#[must_use]
+pub fn with_cold_history(world: &str) -> String {
+    world.replacen("[[zone]]\n", "[[zone]]\narchive_after_days = 0\n", 1)
+}
+
 /// Returns the text of a shipped world, with limits that no test reaches.
 #[must_use]
 pub fn load_world(name: &str) -> String {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use client::Trust;
 use hearth_stories::http;
 use hearth_stories::load::{Load, Pace};
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, load_world, with_cold_history};
 use hearth_stories::push::Receivers;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -101,8 +101,7 @@ fn only_growth_in_the_second_half_counts_as_a_leak() {
 }
 
 fn start_mesh(receivers: &Receivers, dir: &Path, backups: &str) -> Mesh {
-    let world = hearth_stories::mesh::load_world("three-regions")
-        .replace("name = \"global\"\n", "name = \"global\"\narchive_after_days = 0\n")
+    let world = with_cold_history(&load_world("three-regions"))
         .replace("name = \"demo\"\n", "name = \"demo\"\naccounts = true\n");
     let (data, services) = (tempfile::tempdir().unwrap(), dir.join("services.toml"));
     std::fs::write(data.path().join("world.toml"), world).unwrap();

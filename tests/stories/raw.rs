@@ -1,5 +1,6 @@
 //! A client that writes its own bytes, for requests and frames that no library would send.
 
+use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use hearth_stories::HANG_TIMEOUT;
@@ -121,14 +122,7 @@ impl Raw {
     /// Repeats `frames` on a WebSocket as fast as the edge reads them, and reads all responses.
     /// Returns the number of responses and the close code.
     pub(crate) async fn flood(self, frames: &[u8]) -> (usize, Option<u16>) {
-        let batch = frames.repeat((16 * 1024 / frames.len()).max(1));
-        let (mut reader, mut writer) = tokio::io::split(self.0);
-        let write = async {
-            while writer.write_all(&batch).await.is_ok() {
-                tokio::task::yield_now().await;
-            }
-            std::future::pending::<()>().await;
-        };
+        let (mut reader, writer) = tokio::io::split(self.0);
         let mut responses = 0;
         let read = async {
             loop {
@@ -148,8 +142,18 @@ impl Raw {
         };
         let code = tokio::select! {
             code = read => code,
-            () = write => None,
+            never = write_forever(writer, frames) => match never {},
         };
         (responses, code)
     }
+}
+
+/// Repeats `bytes` as fast as they are read. It stays pending after an error, so that the caller can
+/// still read the last responses.
+pub(crate) async fn write_forever(mut writer: impl AsyncWrite + Unpin, bytes: &[u8]) -> Infallible {
+    let batch = bytes.repeat((16 * 1024 / bytes.len().max(1)).max(1));
+    while !batch.is_empty() && writer.write_all(&batch).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    std::future::pending().await
 }

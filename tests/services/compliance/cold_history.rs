@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 
 use hearth_stories::disk::SmallDisk;
 use hearth_stories::erasure::{request, until_state};
-use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
+use hearth_stories::mesh::{
+    Mesh, assert_fails, load_world, small_world, with_cold_history, with_encryption,
+};
 use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, http, markers};
 use serde_json::{Value, json};
@@ -17,17 +19,11 @@ use serde_json::{Value, json};
 use super::holds::{copy_of, download, obstruct, replace};
 
 const EU: &str = "eu-west";
-const SETTING: &str = "archive_after_days = 0\n";
 /// A full bucket and the newest page, which stays in the database.
 pub(super) const MESSAGES: usize = 2_048 + 200;
 const KEPT: &str = "zqkept";
 /// The texts that [`Chat::hide`] deletes, replaces and erases.
 const HIDDEN: [&str; 4] = ["zqdeleted", "zqreplaced", "zqerased", "zq-bob"];
-
-/// Makes every purge of the first zone move all full buckets.
-pub(super) fn with_cold_history(world: &str) -> String {
-    world.replacen("[[zone]]\n", &format!("[[zone]]\n{SETTING}"), 1)
-}
 
 /// Sends messages with random ids, as the SDKs do.
 pub(super) async fn fill(sender: &User, group: &str, bodies: &[&str]) {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use hearth_stories::e2ee::Online;
 use hearth_stories::erasure::{self, Scenario};
-use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::mesh::{Mesh, small_world, with_cold_history};
 use hearth_stories::user::moderation::{REPORTS, RULES};
 use hearth_stories::user::{User, text};
 use serde_json::{Value, json};
@@ -28,8 +28,7 @@ pub(super) fn login() -> Value {
 
 /// The zone `global` has cold history. The zone `eu` is encrypted, and its tenant has accounts.
 fn world() -> String {
-    small_world()
-        .replace("name = \"global\"\n", "name = \"global\"\narchive_after_days = 0\n")
+    with_cold_history(&small_world())
         .replace("name = \"eu\"\n", "name = \"eu\"\nencryption = \"on\"\n")
         .replace("name = \"demo-eu\"\n", "name = \"demo-eu\"\naccounts = true\n")
 }

@@ -1,32 +1,24 @@
 //! Attacks on the MQTT listener, with and without a token.
 
 use hearth_stories::mqtt::{self, Connect};
-use tokio::io::AsyncWriteExt as _;
 
 use super::crowd::LegitimateUsers;
 use super::{SERIAL, repeat, run_attack, source, start_target};
 use crate::group;
-use crate::raw::{Raw, device_of_new_type};
+use crate::raw::{Raw, device_of_new_type, write_forever};
 
 const CONNECTIONS: usize = 200;
 
 /// Repeatedly connects, sends `first`, and repeats `packets` until the edge closes the connection.
 async fn flood(from: [u8; 4], address: String, first: Vec<u8>, packets: Vec<u8>) {
-    let batch = packets.repeat(16 * 1024 / packets.len().max(1));
     repeat(|| async {
         let mut raw = Raw::connect(from, &address).await?;
         raw.write(&first).await?;
-        let (mut reader, mut writer) = tokio::io::split(raw.0);
-        let write = async {
-            while !batch.is_empty() && writer.write_all(&batch).await.is_ok() {
-                tokio::task::yield_now().await;
-            }
-            std::future::pending::<()>().await;
-        };
+        let (mut reader, writer) = tokio::io::split(raw.0);
         let mut discarded = tokio::io::sink();
         tokio::select! {
             _ = tokio::io::copy(&mut reader, &mut discarded) => Some(()),
-            () = write => None,
+            never = write_forever(writer, &packets) => match never {},
         }
     })
     .await;

@@ -1,5 +1,7 @@
 //! Cold history on a team's server, whose only copy of each object is in its data directory.
 
+use hearth_stories::mesh::with_cold_history;
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -9,8 +11,7 @@ async fn a_scheduled_backup_restores_a_teams_cold_history() {
     let url = format!("http://{}", free_address().await);
     let limits =
         ["sends_per_second", "sends_burst", "requests_per_minute", "open_requests_per_user"];
-    let world = include_str!("../../../topology/worlds/team.toml")
-        .replace("[[zone]]", "[[zone]]\narchive_after_days = 0");
+    let world = with_cold_history(include_str!("../../../topology/worlds/team.toml"));
     server.write("world.toml", &(world + &limits.map(|it| format!("{it} = 65535\n")).concat()));
     let args = format!("--url {url} --world world.toml --backup-to backups --backup-every 5");
     register(&url, &server.start(&args).await["setup_code"], "ann").await;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
 
 use hearth_stories::erasure::{request, until_state};
-use hearth_stories::mesh::{assert_fails, small_world};
+use hearth_stories::mesh::{assert_fails, small_world, with_cold_history};
 use hearth_stories::user::text;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
@@ -14,7 +14,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use tempfile::TempDir;
 
 use super::*;
-use crate::compliance::cold_history::{self, MESSAGES, fill, with_cold_history};
+use crate::compliance::cold_history::{self, MESSAGES, fill};
 
 const USERS: [&str; 3] = ["zq-ann", "zq-bob", "zq-cem"];
 /// The regions whose data all exists elsewhere too.
