@@ -197,6 +197,7 @@ pub(crate) async fn erased_ms(
     tenant: &TenantId,
     user: &Subject,
 ) -> Result<Option<u64>, Refusal> {
+    /// The times in `erasure::records::Record`, whose module depends on the callers of this one.
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Record {

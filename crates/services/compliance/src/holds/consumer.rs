@@ -1,6 +1,7 @@
 //! Follows the log and copies the changes of held conversations. For a tenant without holds, it
 //! costs a node one table read per second while that tenant is writing.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,20 +127,20 @@ impl Copier {
 
     /// The deletions and removals of an erasure name its user. They can follow a hold that was placed
     /// after the erasure took effect, for example when a restore repeats both.
-    async fn without_earlier_erasures(
+    async fn without_earlier_erasures<'a>(
         &self,
         tenant: &TenantId,
         hold: &Hold,
-        change: &Change,
-    ) -> Result<Change, Refusal> {
-        let mut copy = change.clone();
+        change: &'a Change,
+    ) -> Result<Cow<'a, Change>, Refusal> {
+        let mut copy = Cow::Borrowed(change);
         if !named_users(&change.event).iter().any(UserId::is_erased) {
             return Ok(copy);
         }
         let users = author(&change.event).into_iter().chain(removed_members(&change.event));
         for user in users.filter(|user| !user.is_erased()).collect::<Vec<_>>() {
             if self.erased_ms(tenant, user).await?.is_some_and(|it| it < hold.placed_ms) {
-                remove_user(&mut copy.event, copy.ver, user);
+                remove_user(&mut copy.to_mut().event, change.ver, user);
             }
         }
         Ok(copy)
