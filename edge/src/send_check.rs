@@ -23,6 +23,8 @@ use wire::command::{Actor, Amendment, Answer, Draft, Query, Refusal, UserCommand
 use wire::service::{CHECKS, CallHead, Caller};
 use wire::{ConversationId, ErrorCode};
 
+use crate::admission::Admission;
+use crate::admission::pacing::Paced;
 use crate::auth::Auth;
 use crate::client::Session;
 use crate::delivery::dispatcher::Dispatcher;
@@ -40,6 +42,7 @@ const RECENT_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is 
 pub(crate) struct SendChecks {
     env: Arc<Env>,
     auth: Arc<Auth>,
+    admission: Arc<Admission>,
     dispatcher: Arc<Dispatcher>,
     /// The keys below are hashes, so that an edge outside the zone retains no user IDs.
     hasher: RandomState,
@@ -60,10 +63,16 @@ pub(crate) struct Candidate<'a> {
 }
 
 impl SendChecks {
-    pub(crate) fn new(env: &Arc<Env>, auth: &Arc<Auth>, dispatcher: &Arc<Dispatcher>) -> Self {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        auth: &Arc<Auth>,
+        admission: &Arc<Admission>,
+        dispatcher: &Arc<Dispatcher>,
+    ) -> Self {
         Self {
             env: env.clone(),
             auth: auth.clone(),
+            admission: admission.clone(),
             dispatcher: dispatcher.clone(),
             hasher: RandomState::new(),
             turns: ExpiringMap::new(usize::MAX),
@@ -181,6 +190,7 @@ impl SendChecks {
         conversation::sequencer::check_draft(draft)?;
         let turns = self.turns_of(actor).ok_or_else(too_many_checks)?;
         let _turn = turns.take().await.ok_or_else(too_many_checks)?;
+        self.admission.pace(actor, Paced::Checks, 1).await;
         let _channel = self.channels.take(&actor.tenant).ok_or_else(too_many_checks)?;
         // Without the device, an acting user is charged to their own share instead of that of `app:`.
         let holder = Actor { device: None, ..actor.clone() };

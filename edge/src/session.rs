@@ -98,7 +98,7 @@ impl Sessions {
             presences: presences.clone(),
             backfills: Backfills::new(env, admission, region, dispatcher),
             registry,
-            checks: SendChecks::new(env, auth, dispatcher),
+            checks: SendChecks::new(env, auth, admission, dispatcher),
             streaming: Streaming::new(&dispatcher.route, admission),
             waiting_sends: sends::memory(),
             parked: parked::Parked::default(),

@@ -47,6 +47,10 @@ pub(crate) enum Paced {
     /// Lookups of users who are being added to a conversation, and claims of their key packages.
     /// Each may load a user stream.
     Members,
+    /// Published key packages, each of which has two signatures to verify.
+    KeyPackages,
+    /// Calls of the tenant's send check.
+    Checks,
 }
 
 impl Paced {
@@ -63,6 +67,8 @@ impl Paced {
             // The budget of a minute takes two seconds.
             Self::Requests => requests / 2,
             Self::Members => sends * 100,
+            Self::KeyPackages => sends * 25,
+            Self::Checks => sends * 5,
         }
     }
 }

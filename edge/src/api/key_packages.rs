@@ -30,6 +30,8 @@ use crate::shared::Shared;
 
 /// Maximum number of concurrent requests to shard owners for one HTTP request.
 pub(super) const CONCURRENT_REQUESTS: usize = 32;
+/// A publication is paced in steps, because one delay is too short to slow all of a user's requests.
+const PACKAGES_PER_STEP: usize = 25;
 /// A package is handed out for at most this long after its publication, whatever its own lifetime.
 const AGE_MS_MAX: u64 = 90 * 24 * 3_600 * 1_000;
 
@@ -48,6 +50,9 @@ pub(crate) async fn publish(
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let single_use = key_packages.into_iter().map(|it| (it.0, false));
     let packages: Vec<_> = single_use.chain(last_resort.map(|it| (it.0, true))).collect();
+    for step in packages.chunks(PACKAGES_PER_STEP) {
+        shared.admission.pace(&user.actor, Paced::KeyPackages, step.len()).await;
+    }
     let bytes = packages.iter().map(|(message, _)| message.len()).sum();
     let owner = (user.actor.user.clone(), device.clone());
     let verify = move || verify_all(&owner, packages);
