@@ -143,7 +143,7 @@ mod tests {
         let signed = edge(5).issue_resume(&ticket(), Era(3));
         assert_eq!(ResumeTicket::issue_of(&signed), Some((Era(3), NOW_MS)));
         assert_eq!(edge(5).verify_resume(&signed, NOW_MS), Ok(ticket()));
-        let day = RESUME_TTL_S * 1_000;
+        let day = 86_400_000;
         assert!(edge(5).verify_resume(&signed, NOW_MS + day - 1).is_ok());
         assert_eq!(edge(5).verify_resume(&signed, NOW_MS + day), Err(AuthError::Expired));
         let early = NOW_MS - SKEW_S * 1_000 - 1;

@@ -1,7 +1,9 @@
 //! The tokens of an application's backend.
 
+use hearth_auth::verifier::claimed_issuer;
 use hearth_auth::{
-    AuthError, ClaimMapping, Claims, Jwks, StreamKey, TenantIssuer, Verifier, VerifierOptions,
+    AppKey, AuthError, ClaimMapping, Claims, Jwks, StreamKey, TenantIssuer, Verifier,
+    VerifierOptions,
 };
 use jsonwebtoken::{Algorithm, Header};
 use serde_json::{Value, json};
@@ -63,4 +65,33 @@ fn an_app_key_rotates_without_a_kid() {
     let claims = claims_with("sub", json!("app:"));
     let is_valid = |seeds| verify(app_mapping(""), seeds, &claims).is_ok();
     assert_eq!([&[1, 2][..], &[2, 1], &[2], &[2, 3]].map(is_valid), [true, true, false, false]);
+}
+
+#[test]
+fn the_key_set_of_a_generated_key_verifies_its_tokens_and_no_others() {
+    let key = AppKey::from_seed([3; 32]);
+    let (jwks, mapping) = (Jwks::parse(&key.jwks()).ok(), app_mapping(""));
+    let verifier = Verifier::new(VerifierOptions {
+        tenants: vec![tenant("acme")],
+        issuers: vec![TenantIssuer { tenant: tenant("acme"), issuer: ACME.into(), jwks, mapping }],
+        dev: None,
+        stream: StreamKey::from_seed([2; 32]),
+    })
+    .unwrap();
+    let [own, other] =
+        [key, AppKey::from_seed([4; 32])].map(|key| key.issue(ACME, &user("app:"), 60, NOW_MS));
+    assert!(verifier.verify_identity(&own, NOW_MS).unwrap().user.is_app());
+    assert_eq!(verifier.verify_identity(&other, NOW_MS).unwrap_err(), AuthError::Key);
+    // An edge fetches the keys of this issuer again.
+    assert_eq!(claimed_issuer(&other).as_deref(), Some(ACME));
+}
+
+#[test]
+fn acting_as_a_user_dates_from_the_request_and_gives_no_role() {
+    let backend = verify(app_mapping(""), &[1], &claims_with("sub", json!("app:"))).unwrap();
+    let later_ms = NOW_MS + 5_000;
+    let ann = backend.acting_as(user("ann"), later_ms).unwrap();
+    assert_eq!((ann.issued.user_ms, ann.issued.device_ms), (later_ms, later_ms));
+    assert_eq!((&ann.user, ann.roles.len()), (&user("ann"), 0));
+    assert!(ann.acting_as(user("bob"), later_ms).is_none());
 }
