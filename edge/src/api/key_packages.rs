@@ -53,6 +53,7 @@ pub(crate) async fn publish(
     for step in packages.chunks(PACKAGES_PER_STEP) {
         shared.admission.pace(&user.actor, Paced::KeyPackages, step.len()).await;
     }
+    user.reauthenticate(&shared).await?;
     let bytes = packages.iter().map(|(message, _)| message.len()).sum();
     let owner = (user.actor.user.clone(), device.clone());
     let verify = move || verify_all(&owner, packages);
