@@ -431,6 +431,27 @@ fn applying_the_schema_is_idempotent_and_wrong_settings_are_reported_with_a_fix(
 
 #[test]
 #[ignore = "ci: cassandra"]
+fn a_read_of_the_schema_outlasts_a_stall_that_closes_every_connection() {
+    on_cluster(|cluster| async move {
+        if !cluster.nodes[0].is_managed() {
+            test_cluster::skip("cannot pause the servers in HEARTH_CQL");
+            return;
+        }
+        let connection =
+            Scylla::connect(options(&cluster, RegionId(1), &fresh_prefix())).await.unwrap();
+        let schema = connection.schema();
+        let stall = async {
+            let _paused = [0, 1, 2].map(|node| Paused::new(&cluster, node));
+            // Longer than the driver's keepalive interval and timeout together.
+            tokio::time::sleep(Duration::from_secs(3)).await;
+        };
+        let ((), zones) = tokio::join!(biased; stall, schema.founding_zones());
+        assert_eq!(zones.unwrap(), []);
+    });
+}
+
+#[test]
+#[ignore = "ci: cassandra"]
 fn opening_a_zone_without_its_schema_fails_with_a_clear_error() {
     on_cluster(|cluster| async move {
         let connection =

@@ -18,11 +18,14 @@ mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use scylla::client::session::Session;
 use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
+use scylla::serialize::row::SerializeRow;
 use scylla::statement::{Consistency, Statement};
+use scylla::value::{CqlValue, Row};
 use wire::ZoneId;
 
 use self::migrations::{MIGRATIONS, NEWEST, REQUIRED};
@@ -36,6 +39,12 @@ use super::{ScyllaOptions, datacenters};
 /// The version of a new schema. Each format has its own hundred versions, so that a migration of
 /// one format is never mistaken for the schema of another.
 const FIRST: i32 = wire::version::FORMAT.cast_signed() * 100;
+
+/// The driver closes its connections to a server that stalls for
+/// [`KEEPALIVE_TIMEOUT`](super::KEEPALIVE_TIMEOUT), as in a long garbage collection. A read is
+/// repeated until it has reconnected, so that this does not fail a command or the start of a node.
+const READ_ATTEMPTS: u32 = 10;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote the data. To start without \
  it, set another [store] prefix, and give the services new directories, buckets and indexes";
@@ -292,6 +301,16 @@ impl Schema<'_> {
         result.map(drop).map_err(|source| schema_error(statement, source))
     }
 
+    /// Executes a conditional write, and returns whether it was applied. It is never repeated, because
+    /// it would then conflict with itself.
+    async fn write_if(&self, write: &str, values: impl SerializeRow) -> Result<bool, SchemaError> {
+        let response = self.session.query_unpaged(write, values).await;
+        let response = response.map_err(|source| schema_error(write, source))?;
+        let row = response.into_rows_result().ok().and_then(|rows| rows.first_row::<Row>().ok());
+        let row = row.ok_or_else(|| SchemaError::UnexpectedResult { statement: write.into() })?;
+        Ok(row.columns.first() == Some(&Some(CqlValue::Boolean(true))))
+    }
+
     pub(super) async fn read<R>(&self, query: &str) -> Result<Vec<R>, SchemaError>
     where
         R: for<'frame> DeserializeRow<'frame, 'frame>,
@@ -303,11 +322,14 @@ impl Schema<'_> {
     where
         R: for<'frame> DeserializeRow<'frame, 'frame>,
     {
-        let response = self
-            .session
-            .query_unpaged(statement, ())
-            .await
-            .map_err(|source| schema_error(query, source))?;
+        let mut attempt = 1;
+        let response = loop {
+            match self.session.query_unpaged(statement.clone(), ()).await {
+                Err(error) if is_disconnected(&error) && attempt < READ_ATTEMPTS => attempt += 1,
+                response => break response.map_err(|source| schema_error(query, source))?,
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        };
         let bad_format = || SchemaError::UnexpectedResult { statement: query.to_owned() };
         let rows = response.into_rows_result().map_err(|_| bad_format())?;
         let rows = rows.rows::<R>().map_err(|_| bad_format())?;
@@ -328,6 +350,14 @@ fn unsupported_version(versions: &BTreeSet<i32>) -> Option<i32> {
 
 fn missing(problem: String) -> SchemaIssue {
     SchemaIssue { problem, hint: "apply the schema".into() }
+}
+
+fn is_disconnected(error: &ExecutionError) -> bool {
+    matches!(
+        error,
+        ExecutionError::ConnectionPoolError(_)
+            | ExecutionError::LastAttemptError(RequestAttemptError::BrokenConnectionError(_))
+    )
 }
 
 fn schema_error(statement: &str, source: ExecutionError) -> SchemaError {

@@ -2,7 +2,6 @@
 //! opaque here.
 
 use scylla::statement::{Consistency, Statement};
-use scylla::value::{CqlValue, Row};
 use wire::ZoneId;
 
 use super::tables::FOUNDING;
@@ -59,11 +58,6 @@ impl Schema<'_> {
     ) -> Result<bool, SchemaError> {
         let (ctl, _) = keyspaces(self.options, zone);
         let write = format!("UPDATE {ctl}.{FOUNDING} SET record = ? WHERE zone = ? IF record = ?");
-        let values = (record, i32::from(zone.0), observed);
-        let response = self.session.query_unpaged(write.as_str(), values).await;
-        let response = response.map_err(|source| super::schema_error(&write, source))?;
-        let row = response.into_rows_result().ok().and_then(|rows| rows.first_row::<Row>().ok());
-        let row = row.ok_or(SchemaError::UnexpectedResult { statement: write })?;
-        Ok(row.columns.first() == Some(&Some(CqlValue::Boolean(true))))
+        self.write_if(&write, (record, i32::from(zone.0), observed)).await
     }
 }

@@ -7,13 +7,11 @@
 //! does not know. One that removes something may follow a release later. It deletes the rows of the
 //! versions that it breaks, and programs that know no later version then reject the zone.
 
-use std::time::Duration;
-
 use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancingPolicy};
 use scylla::statement::Statement;
 use wire::ZoneId;
 
-use super::{Dialect, FIRST, Schema, SchemaError, Step, keyspaces, schema_error};
+use super::{Dialect, FIRST, RETRY_PAUSE, Schema, SchemaError, Step, keyspaces, schema_error};
 use crate::ScyllaOptions;
 
 pub(super) type Migration = fn(&ScyllaOptions, Dialect, ZoneId) -> Vec<String>;
@@ -27,7 +25,6 @@ pub(super) const REQUIRED: i32 = FIRST;
 
 /// A table that a concurrent run has just created is briefly unknown to some of its replicas.
 const ATTEMPTS: u32 = 5;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) fn steps(
     migrations: &[Migration],

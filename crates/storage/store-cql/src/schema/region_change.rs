@@ -3,7 +3,6 @@
 //! that is not filled.
 
 use scylla::DeserializeRow;
-use scylla::value::{CqlValue, Row};
 use wire::ZoneId;
 
 use super::replication::{Copies, alter_keyspace, parse_copies};
@@ -81,10 +80,7 @@ impl Schema<'_> {
             Some(old) => format!("step = {} AND since_ms = {}", old.step, old.since_ms),
             None => "step = null".to_owned(),
         };
-        let rows: Vec<Row> =
-            self.read(&format!("{write} WHERE zone = {} IF {condition}", zone.0)).await?;
-        if rows.first().and_then(|row| row.columns.first()) == Some(&Some(CqlValue::Boolean(true)))
-        {
+        if self.write_if(&format!("{write} WHERE zone = {} IF {condition}", zone.0), ()).await? {
             return Ok(());
         }
         let problem = format!("another command is changing the regions of zone {}", zone.0);
