@@ -113,6 +113,29 @@ async fn claims_are_limited_for_each_claimer_and_target() {
     assert_eq!(max.claim(&["kim"]).await.len(), 1);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn paced_publications_and_claims_stop_when_their_token_expires() {
+    let world = load_world("one-region").replace("sends_per_second = 65535\n", "");
+    let mesh = Mesh::in_world(&world);
+    let edge = sign_in(&mesh, 0, "kim").edge;
+    let token = mesh.run_ok(&["token", "--user", "kim", "--ttl", "3"]);
+    // Pacing stretches each of these bursts beyond the token's lifetime.
+    let burst = async |method, path, body: Value| {
+        let request = |_| http::request(method, &edge, path, Some(token.trim()), body.to_string());
+        join_all((0..40).map(request))
+            .await
+            .into_iter()
+            .any(|response| response.unwrap().status == 401)
+    };
+    let users: Vec<_> = (0..200).map(|n| format!("user-{n}")).collect();
+    let packages = json!({"key_packages": vec!["AAEABQ=="; 100]});
+    let were_stopped = tokio::join!(
+        burst("PUT", "/v1/devices/phone/key-packages", packages),
+        burst("POST", "/v1/key-packages/claim", json!({"user_ids": users})),
+    );
+    assert_eq!(were_stopped, (true, true));
+}
+
 async fn messages_are_checked_against_the_epoch(mesh: &Mesh) {
     let [ann, bob] = phones(mesh, ["ann", "bob"]).await;
     let mut socket = Socket::session(&bob.user.edge, &bob.user.token).await;

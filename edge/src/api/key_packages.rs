@@ -152,7 +152,7 @@ pub(super) async fn submit(
 /// `POST /v1/key-packages/claim`
 pub(crate) async fn claim(
     State(shared): State<Arc<Shared>>,
-    UserQuery(User { actor, .. }, _): UserQuery<DeviceParam>,
+    UserQuery(claimer, _): UserQuery<DeviceParam>,
     Json(request): Json<ClaimKeyPackages>,
 ) -> Result<JsonResponse<ClaimedKeyPackages>, Refused> {
     if request.user_ids.len() > USERS_PER_REQUEST {
@@ -161,19 +161,21 @@ pub(crate) async fn claim(
     }
     let users: BTreeSet<UserId> = user_ids(&request.user_ids)?.into_iter().collect();
     let count = u32::try_from(users.len()).unwrap_or(u32::MAX);
-    shared.admission.rates.acquire(&actor, RequestKind::Members(count))?;
-    users.iter().try_for_each(|user| shared.admission.rates.check_claim(&actor, user))?;
-    let claims: Vec<_> = users.into_iter().map(|user| claim_one(&shared, &actor, user)).collect();
+    shared.admission.rates.acquire(&claimer.actor, RequestKind::Members(count))?;
+    users.iter().try_for_each(|user| shared.admission.rates.check_claim(&claimer.actor, user))?;
+    let claims: Vec<_> = users.into_iter().map(|user| claim_one(&shared, &claimer, user)).collect();
     let key_packages = stream::iter(claims).buffered(CONCURRENT_REQUESTS).try_concat().await?;
     Ok(JsonResponse(ClaimedKeyPackages { key_packages }))
 }
 
 async fn claim_one(
     shared: &Shared,
-    actor: &Actor,
+    claimer: &User,
     user: UserId,
 ) -> Result<Vec<ClaimedKeyPackage>, Refused> {
+    let actor = &claimer.actor;
     shared.admission.pace(actor, Paced::Members, 1).await;
+    claimer.reauthenticate(shared).await?;
     let stream = user_stream_id(shared, actor, &user)?;
     let command = UserCommand::Mls(MlsCommand::Claim(user.clone()));
     let Answer::Claimed(packages) = shared.route.command(stream, actor.clone(), command).await?
