@@ -48,7 +48,7 @@ impl Erasing {
     }
 
     /// Removes from a change what the erasures will remove from the store.
-    fn apply(&self, change: &mut Change) {
+    pub(crate) fn apply(&self, change: &mut Change) {
         let is_erased = |user: &UserId| self.users.contains(&Subject::of(&self.tenant, user));
         if self.conversations.contains(&change.conversation) {
             change.event = Event::hidden();

@@ -48,6 +48,32 @@ async fn a_hold_before_an_erasure_keeps_its_copy_and_a_later_hold_brings_nothing
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_a_hold_recovers_from_the_log_does_not_name_a_user_who_is_being_erased() {
+    let mesh = Mesh::for_load("one-region");
+    let [ann, bob, admin, officer] = people(&mesh);
+    let group = bob.group(&["ann"]).await;
+    let ack = bob.send_fields(&group, json!({"body": "original", "mentions": ["ann"]})).await;
+    ann.post(&ann.group(&[]).await, "by ann", &[&ann.upload(b"file of ann").await]).await;
+
+    // The erasure waits for a hold that cannot copy Ann's file.
+    let _media = obstruct(&media_folder(&mesh));
+    officer.start_job("legal_hold", json!({"name": "earlier", "user_ids": ["ann"]})).await;
+    let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
+    let later =
+        officer.start_job("legal_hold", json!({"name": "later", "user_ids": ["ada"]})).await;
+    officer.until_job(&later, "active").await;
+
+    let repair = obstruct(&folder(&mesh, EU, &later));
+    bob.change_members(&group, json!({"add": ["ada"]})).await;
+    bob.unsend_at(&format!("/v1/conversations/{group}/messages/{}", ack["seq"])).await;
+    repair();
+    let copy = copy_of(&officer, &later).await;
+    assert_eq!(copy.texts(&group), ["original"]);
+    assert!(!copy.entries["records.jsonl"].contains(r#""ann""#), "{:?}", copy.entries);
+    assert_eq!(admin.get(&erasure).await["state"], "pending");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
 async fn an_erasure_waits_for_a_stalled_media_consumer_and_leaves_no_orphaned_file() {
     let mesh = Mesh::for_load("one-region");

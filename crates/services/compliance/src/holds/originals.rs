@@ -42,8 +42,9 @@ impl Originals<'_> {
         self.skip_earlier_versions(&mut wanted).await?;
         for (sent_ver, ver) in wanted {
             if let Some(ver) = ver
-                && let Some(change) = self.read_log(ver).await?
+                && let Some(mut change) = self.read_log(ver).await?
             {
+                self.erasing.apply(&mut change);
                 let mut batch = Batch::default();
                 batch.push(&self.shared.context.world, self.tenant, &change);
                 self.vault.write(self.id, Source::Log, batch).await?;
