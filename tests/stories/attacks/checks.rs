@@ -47,5 +47,6 @@ async fn legitimate_users_are_served_during_attacks_on_the_send_check() {
         })
         .await;
     }
+    assert!(checker.connections() > 0, "the edge does not use the send check");
     users.assert_unharmed().await;
 }

@@ -149,3 +149,71 @@ impl Account {
         self.sign_out(|login| Some(login.started_ms) != spared_ms);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use wire::RegionId;
+
+    use super::*;
+
+    fn account() -> Account {
+        Account::pending("ann".to_owned(), "old".to_owned(), 100)
+    }
+
+    fn device(name: &str) -> DeviceId {
+        DeviceId::new(name).unwrap()
+    }
+
+    /// Returns the id of the new login.
+    fn sign_in(account: &mut Account, name: &str, started_ms: u64) -> String {
+        let login = Login::new(&started_ms.to_string(), device(name), RegionId(1), started_ms);
+        let id = login.id.clone();
+        account.add_login(login);
+        id
+    }
+
+    #[test]
+    fn the_clock_advances_even_if_a_node_is_behind() {
+        let mut account = account();
+        assert_eq!([100, 50, 200].map(|now_ms| account.tick(now_ms)), [101, 102, 200]);
+    }
+
+    #[test]
+    fn a_logout_ends_one_login_and_its_device_stays_known() {
+        let mut account = account();
+        let (phone, laptop) = (sign_in(&mut account, "phone", 1), sign_in(&mut account, "pc", 2));
+        account.end_login(&phone, 3);
+        assert!(account.login(&phone).is_none() && account.login(&laptop).is_some());
+        let logged_out = FollowUp::LoggedOut { ts_ms: 3, login_ms: 1, device: device("phone") };
+        assert!(account.follow_ups == [logged_out]);
+        let devices = ["phone", "pc", "other"].map(device);
+        assert_eq!(devices.each_ref().map(|it| account.has_device(it)), [false, true, false]);
+        assert_eq!(devices.each_ref().map(|it| account.knows_device(it)), [true, true, false]);
+    }
+
+    #[test]
+    fn a_device_that_signs_in_repeatedly_displaces_only_its_own_logins() {
+        let mut account = account();
+        let laptop = sign_in(&mut account, "pc", 0);
+        let phone: Vec<_> =
+            (1..=LOGINS_MAX as u64).map(|n| sign_in(&mut account, "phone", n)).collect();
+        assert_eq!(account.logins.len(), LOGINS_MAX);
+        assert!(account.login(&laptop).is_some() && account.login(&phone[0]).is_none());
+        assert_eq!(account.recent_devices.len(), 2);
+    }
+
+    #[test]
+    fn a_new_password_ends_the_other_logins_and_an_earlier_reset_code() {
+        for (created_ms, is_code_kept) in [(199, false), (200, true), (201, true)] {
+            let mut account = account();
+            let (phone, laptop) =
+                (sign_in(&mut account, "phone", 1), sign_in(&mut account, "pc", 2));
+            account.reset = Some(ResetCode { hash: String::new(), created_ms, grantor: None });
+            account.set_password(Some("new".to_owned()), Some(2), 200);
+            assert_eq!(account.password.as_deref(), Some("new"));
+            assert_eq!(account.reset.is_some(), is_code_kept);
+            assert!(account.login(&phone).is_none() && account.login(&laptop).is_some());
+            assert_eq!(account.signed_out, [phone]);
+        }
+    }
+}

@@ -97,6 +97,16 @@ mod tests {
     }
 
     #[test]
+    fn a_username_must_not_imitate_another_with_a_second_script() {
+        for name in ["ann", "Ann Lee", "Анна Lee", "ann山田"] {
+            assert!(check_username(name).is_ok(), "{name:?}");
+        }
+        assert!(check_username("\u{430}nn").is_err());
+        assert_eq!(imitated_name("\u{430}\u{441}\u{435}").as_deref(), Some("ace"));
+        assert_eq!(imitated_name("ace"), None);
+    }
+
+    #[test]
     fn folding_covers_the_longest_username_and_stops_soon_after() {
         let key = |ligatures: usize, last: &str| {
             name_key(&"team".parse().unwrap(), &("\u{fdfa}".repeat(ligatures) + last))

@@ -202,3 +202,20 @@ fn bounded(field: &str, value: u32, max: u32) -> Result<u32, Refusal> {
     }
     Err(bad_request(format!("{field} must be between 1 and {max}")))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invitation_is_open_until_it_is_used_up_or_expires() {
+        let new = || Invitation::new(None, 2, 3_600);
+        assert_eq!(
+            [1, 2, 3].map(|uses| Invitation { uses, ..new() }.is_open()),
+            [true, false, false]
+        );
+        assert!(!Invitation { expires_at_ms: unix_ms() - 1, ..new() }.is_open());
+        let invitation = new();
+        assert_eq!(invitation.expires_at_ms - invitation.created_ms, 3_600_000);
+    }
+}

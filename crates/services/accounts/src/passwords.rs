@@ -159,3 +159,20 @@ fn replace_password(account: &mut Account, hash: &str, spared_ms: Option<u64>) {
     let encrypted_hash = account.ledger_key.encrypt(hash, ts_ms);
     account.follow_ups.push(FollowUp::PasswordSet { ts_ms, spared_ms, encrypted_hash });
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reset_code_must_match_and_works_for_a_day() {
+        let is_accepted = |(code, age_ms): (&str, u64)| {
+            let mut account = Account::pending("ann".to_owned(), String::new(), 0);
+            let created_ms = unix_ms() - age_ms;
+            account.reset = Some(ResetCode { hash: digest("code"), created_ms, grantor: None });
+            matching(&account, code).is_some()
+        };
+        let cases = [("code", RESET_TTL_MS / 2), ("other", 0), ("code", RESET_TTL_MS + 1)];
+        assert_eq!(cases.map(is_accepted), [true, false, false]);
+    }
+}

@@ -185,3 +185,13 @@ pub(crate) fn no_account() -> Refusal {
 pub(crate) fn wrong_code() -> Refusal {
     Refusal::new(ErrorCode::Forbidden, "the code is wrong, has expired or was already used")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_keep_their_partitions() {
+        assert_eq!(["00aa", "03ff", "0400", "ffff", "?"].map(partition_of), [0, 0, 1, 63, 0]);
+    }
+}

@@ -156,8 +156,9 @@ mod tests {
     #[test]
     fn an_erasure_needs_a_matching_attestation_from_every_region() {
         let attest = |signer: &str, region: &str, subject: &str| {
+            let backups_until_ms = if region == "east" { 86_400_000 } else { 0 };
             let claims = json!({"erasure_id": "e", "subject": subject, "region": region,
-                "regions": ["east", "west"], "purged_ms": 9, "backups_until_ms": 86_400_000});
+                "regions": ["east", "west"], "purged_ms": 9, "backups_until_ms": backups_until_ms});
             json!({"region": region, "jws": key(signer).sign(&claims)})
         };
         let both = [attest("east", "east", "s"), attest("west", "west", "s")];

@@ -195,6 +195,26 @@ fn an_identity_that_a_thief_replaces_is_noticed_and_can_be_reinstated() {
 }
 
 #[test]
+fn the_account_lists_each_device_once_and_no_deleted_one() {
+    let (world, _, [ann]) = World::with(Group, ["ann"]);
+    let [laptop, _] = ["laptop", "tablet"].map(|device| world.approved_by(&ann, device));
+    world.server().delete_device(&laptop.name);
+    let devices = ann.core.account().done().devices;
+    assert_eq!(Vec::from_iter(devices.iter().map(|it| &*it.device)), ["phone", "tablet"]);
+}
+
+#[test]
+fn a_refused_reset_of_the_identity_reports_the_reason_and_changes_nothing() {
+    let (world, _, [ann]) = World::with(Group, ["ann"]);
+    let before = world.server().directory.user("ann").identity_key.clone();
+    world.server().refusal = Some(|_, body| require(body["replaces"].is_null(), "rate_limited"));
+    assert_eq!(ann.core.reset_identity().error_code(), "rate_limited");
+    world.server().refusal = None;
+    assert_eq!(ann.status(), Status::Approved);
+    assert_eq!(world.server().directory.user("ann").identity_key, before);
+}
+
+#[test]
 fn junk_or_a_backup_of_a_former_identity_does_not_count_as_a_backup() {
     let (world, _, [ann]) = World::with(Group, ["ann"]);
     let code = ann.core.back_up(None).done();

@@ -14,18 +14,21 @@ fn app_mapping(user_prefix: &str) -> ClaimMapping {
     ClaimMapping { app: true, user_prefix: user_prefix.into(), ..ClaimMapping::default() }
 }
 
-/// Verifies a token without a `kid`, signed with key 1, against the keys with these seeds.
-fn verify(mapping: ClaimMapping, seeds: &[u8], claims: &Value) -> Result<Claims, AuthError> {
-    let keys: Vec<Value> = seeds.iter().map(|it| public_ed25519(*it, &it.to_string())).collect();
-    let jwks = Jwks::parse(&json!({"keys": keys}).to_string()).ok();
-    let verifier = Verifier::new(VerifierOptions {
+fn verifier(mapping: ClaimMapping, jwks: &str) -> Verifier {
+    let jwks = Jwks::parse(jwks).ok();
+    let options = VerifierOptions {
         tenants: vec![tenant("acme")],
         issuers: vec![TenantIssuer { tenant: tenant("acme"), issuer: ACME.into(), jwks, mapping }],
         dev: None,
         stream: StreamKey::from_seed([2; 32]),
-    });
-    verifier
-        .unwrap()
+    };
+    Verifier::new(options).unwrap()
+}
+
+/// Verifies a token without a `kid`, signed with key 1, against the keys with these seeds.
+fn verify(mapping: ClaimMapping, seeds: &[u8], claims: &Value) -> Result<Claims, AuthError> {
+    let keys: Vec<Value> = seeds.iter().map(|it| public_ed25519(*it, &it.to_string())).collect();
+    verifier(mapping, &json!({"keys": keys}).to_string())
         .verify_identity(&sign(&Header::new(Algorithm::EdDSA), claims, &ed25519(1)), NOW_MS)
 }
 
@@ -70,14 +73,7 @@ fn an_app_key_rotates_without_a_kid() {
 #[test]
 fn the_key_set_of_a_generated_key_verifies_its_tokens_and_no_others() {
     let key = AppKey::from_seed([3; 32]);
-    let (jwks, mapping) = (Jwks::parse(&key.jwks()).ok(), app_mapping(""));
-    let verifier = Verifier::new(VerifierOptions {
-        tenants: vec![tenant("acme")],
-        issuers: vec![TenantIssuer { tenant: tenant("acme"), issuer: ACME.into(), jwks, mapping }],
-        dev: None,
-        stream: StreamKey::from_seed([2; 32]),
-    })
-    .unwrap();
+    let verifier = verifier(app_mapping(""), &key.jwks());
     let [own, other] =
         [key, AppKey::from_seed([4; 32])].map(|key| key.issue(ACME, &user("app:"), 60, NOW_MS));
     assert!(verifier.verify_identity(&own, NOW_MS).unwrap().user.is_app());
