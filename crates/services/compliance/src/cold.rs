@@ -215,7 +215,7 @@ impl<'a> ColdHistory<'a> {
         let query = Query::History { before: None, after: None, limit: 1, notes: false };
         let answer = self.shared.context.query(id, None, query).await?;
         let Answer::History { head_seq, .. } = answer else {
-            return Err(Refusal::new(ErrorCode::Internal, "unexpected response to a query"));
+            return Err(service::unexpected_answer());
         };
         Ok(head_seq)
     }

@@ -205,7 +205,7 @@ async fn scrub(
         let command = MeshCommand::Scrub { target, cursor, barred: Vec::new() };
         let answer = context.command(id, actor.clone(), command).await?;
         let Answer::Scrubbed { next, is_waiting, .. } = answer else {
-            return Err(Refusal::new(ErrorCode::Internal, "unexpected response to a scrub"));
+            return Err(service::unexpected_answer());
         };
         let Some(next) = next else { return Ok(()) };
         cursor = next;

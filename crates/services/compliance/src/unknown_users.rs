@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::time::timeout;
 use wire::change::Event;
 use wire::command::{Answer, Query, Refusal};
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{TenantId, UserId};
 
 use crate::{Shared, history};
 
@@ -53,7 +53,7 @@ async fn is_unknown(shared: &Shared, tenant: &TenantId, user: &UserId) -> Result
     let Some(stream) = shared.context.world.user_stream_id(tenant, user) else { return Ok(true) };
     let query = Query::Changes { after_ver: 0, limit: 1 };
     let Answer::Changes { changes, .. } = shared.context.query(stream, None, query).await? else {
-        return Err(Refusal::new(ErrorCode::Internal, "unexpected response from a user's stream"));
+        return Err(service::unexpected_answer());
     };
     // An erasure closes even an empty stream, which must not make the id known to its retry.
     Ok(changes.first().is_none_or(|first| matches!(first.change.event, Event::Closed(_))))

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
-use service::{Call, Reply, ServiceContext, Table, Target, audit};
+use service::{Call, Reply, ServiceContext, Table, Target, audit, unexpected_answer};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::event::AckPayload;
@@ -36,7 +36,7 @@ use crate::checks::Checks;
 use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
-use crate::{not_found, over_quota, record, unexpected_answer};
+use crate::{not_found, over_quota, record};
 use body::{Format, Post};
 
 const HOOKS_PER_CONVERSATION: usize = 20;

@@ -209,7 +209,3 @@ fn not_found(resource: &str) -> Refusal {
 fn over_quota(max: usize, resource: &str) -> Refusal {
     Refusal::new(ErrorCode::QuotaExceeded, format!("at most {max} {resource}"))
 }
-
-fn unexpected_answer() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "unexpected response type from the shard owner")
-}

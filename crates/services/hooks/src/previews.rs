@@ -15,7 +15,7 @@ use linkify::{LinkFinder, LinkKind};
 use parking_lot::Mutex;
 use serde::Serialize;
 use service::pools::{self, Capacity, Exhausted, UserPool, queue};
-use service::{Call, Reply, ServiceContext};
+use service::{Call, Reply, ServiceContext, unexpected_answer};
 use tokio::time::Instant;
 use url::Url;
 use wire::command::{Actor, Answer, Query, Refusal};
@@ -23,7 +23,7 @@ use wire::{ConversationId, ZoneId};
 
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
-use crate::{bad_request, names, not_found, unexpected_answer};
+use crate::{bad_request, names, not_found};
 use cache::Responses;
 use fetch::{Fetcher, LinkPreviewImage};
 

@@ -134,7 +134,7 @@ async fn appoint_in(
     let actor = Actor { tenant: tenant.clone(), user: UserId::erased(), device: None };
     let query = Query::Successors { if_owner: false };
     let Answer::Successors(users) = context.query(id, Some(actor), query).await? else {
-        return Err(Refusal::new(ErrorCode::Internal, "unexpected response from the group"));
+        return Err(service::unexpected_answer());
     };
     let Some(senior) = users.first() else { return Ok(()) };
     Succession::new(context, &tenant, senior).depart(id, Departure::Suspension).await

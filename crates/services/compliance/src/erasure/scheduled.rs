@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use service::erasure_grace::TABLE;
 use wire::command::{Answer, Query, Refusal};
-use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
+use wire::{ConversationId, Subject, TenantId, UserId};
 
 use super::no_tenant;
 use crate::Shared;
@@ -75,7 +75,7 @@ impl Pending {
         let head =
             shared.context.query(id, None, Query::Changes { after_ver: 0, limit: 1 }).await?;
         let Answer::Changes { head_ver, .. } = head else {
-            return Err(Refusal::new(ErrorCode::Internal, "unexpected response from an owner"));
+            return Err(service::unexpected_answer());
         };
         if head_ver == 0 {
             return Ok(Self::default());

@@ -6,7 +6,7 @@
 
 use conversation::delivery::Deliverable as _;
 use conversation::visibility::{self, Viewer, former};
-use service::ServiceContext;
+use service::{ServiceContext, unexpected_answer};
 use wire::change::{Change, Event, HistoryVisibility};
 use wire::command::{Actor, Answer, Delivery, Query, Refusal};
 use wire::limits::HISTORY_PAGE_MAX;
@@ -14,7 +14,6 @@ use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
 use super::cursor::Cursor;
 use super::subscriptions::Subscription;
-use crate::unexpected_answer;
 
 pub(super) struct Page {
     pub(super) changes: Vec<Delivery>,

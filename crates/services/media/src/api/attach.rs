@@ -25,10 +25,7 @@ pub(super) async fn attach(shared: &Arc<Shared>, call: Call) -> Result<Reply, Re
     let head = shared.context.query(conversation, Some(sender.clone()), Query::heads());
     let attachments = try_join_all(files.iter().map(|file| describe(file, sender)));
     let (Answer::History { head_seq, .. }, attachments) = try_join(head, attachments).await? else {
-        return Err(Refusal::new(
-            ErrorCode::Internal,
-            "unexpected response type from the shard owner",
-        ));
+        return Err(service::unexpected_answer());
     };
     let pending = Reference::Pending { conversation, after_seq: head_seq, at_ms: unix_ms() };
     try_join_all(files.iter().map(|file| add_reference(file, message_id, pending))).await?;
