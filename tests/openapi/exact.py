@@ -22,6 +22,9 @@ def exact(node):
         del node["format"]
     if node.get("maximum") == 2**63 - 1:
         node["maximum"] = 2**64 - 1
+    if isinstance(node.get("pattern"), str):
+        # Schemathesis silently drops a pattern that is too large for its regex engine.
+        node["pattern"] = node["pattern"].replace("{0,199}", "*")
     if "x-extensible-enum" in node:
         node["enum"] = node.pop("x-extensible-enum")
     if "x-one-of" in node:
