@@ -33,6 +33,8 @@ impl RequestWeight {
     pub(crate) const EGRESS_CALL: Self = Self(8);
     /// An MQTT packet that may commit the stored session to the user's stream.
     pub(crate) const MQTT_SESSION: Self = Self(8);
+    /// Closing a session that floods, whose successor gets a new allowance of wasted frames.
+    pub(crate) const FLOODING_SESSION: Self = Self(20);
 }
 
 /// A kind of work that is paced separately.

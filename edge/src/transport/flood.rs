@@ -25,7 +25,8 @@ const ALLOWANCE_MIN: u32 = 32;
 const ALLOWANCE: u32 = 256;
 const STRIKES_MAX: u32 = 10;
 
-const FLOOD: Close = Close { code: close::POLICY, reason: "too many frames over the rate limit" };
+pub(super) const FLOOD: Close =
+    Close { code: close::POLICY, reason: "too many frames over the rate limit" };
 
 #[derive(Default)]
 pub(super) struct Flood {

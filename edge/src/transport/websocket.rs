@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::closing;
-use crate::admission::pacing::{LARGE_FRAME_BYTES, Paced};
+use super::flood::FLOOD;
+use crate::admission::pacing::{INBOUND_WEIGHT, LARGE_FRAME_BYTES, Paced, RequestWeight};
 use crate::client::Session;
 use crate::session::Starting;
 use crate::shared::Shared;
@@ -59,12 +60,17 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(
             pump::End::Close(close) => {
                 metrics::counter!("hearth_edge_closes_total", "code" => close.code.to_string())
                     .increment(1);
+                if close == FLOOD {
+                    // A user's floods are detected together, and would all reconnect at once.
+                    let weight = RequestWeight::FLOODING_SESSION.0;
+                    shared.admission.pace(&session.actor, Paced::Requests, weight).await;
+                }
                 socket.close(Some(close)).await?;
             }
             pump::End::ClientClosed => socket.close(None).await?,
             pump::End::Disconnected => return Ok(()),
         }
-        let charged = |bytes: usize| bytes.max(LARGE_FRAME_BYTES);
+        let charged = |bytes: usize| (bytes * INBOUND_WEIGHT).max(LARGE_FRAME_BYTES);
         let pace = |bytes| shared.admission.pace(&session.actor, Paced::FrameBytes, charged(bytes));
         socket.linger(pace).await
     };
