@@ -104,6 +104,25 @@ async fn verification_detects_the_loss_of_what_followed_the_backup() {
     notes(backups.command(&mesh, "verify"));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_cannot_use_up_the_eras_of_a_destination() {
+    let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
+    notes(backups.command(&mesh, "create"));
+    mesh.stop();
+    let target = tempfile::tempdir().unwrap();
+    let restore = |era: &str| {
+        let mut command = backups.restore(&mesh, &target);
+        command.args(["--era", era]);
+        command
+    };
+    for era in ["18", "128", "129"] {
+        assert_fails(restore(era), "pass at most 17").await;
+    }
+    assert!(!backups.path("eras").exists());
+    notes(restore("17"));
+    assert!(backups.path("eras/17").exists());
+}
+
 fn copy_into(from: &Path, to: &Path) {
     let mut copy = Command::new("cp");
     copy.arg("-a").arg(from.join(".")).arg(to);

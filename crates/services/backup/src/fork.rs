@@ -30,6 +30,8 @@ use crate::zone::{ZoneAccess, retry};
 /// An accepted loss in the embedded store starts an era, which only the next backup records. A
 /// restore assumes that there were at most this many since.
 const UNRECORDED_ERAS_MAX: usize = 2;
+/// The eras that `--era` may skip. They are used up for good, and no restore can follow the last.
+const SKIPPED_ERAS_MAX: u8 = 16;
 const ERAS: &str = "eras";
 pub(crate) const LEDGER: &str = "ledger";
 /// The content of an era marker that does not have the time of its backup.
@@ -297,7 +299,7 @@ async fn reserve_era(
     era_min: Option<u8>,
 ) -> anyhow::Result<Restore> {
     let (own, mut others_ms) = (backup.manifest(), BTreeSet::new());
-    let (mut highest, mut last) = (own.highest_epoch, Era(era_min.unwrap_or(0).saturating_sub(1)));
+    let (mut highest, mut last) = (own.highest_epoch, Era(0));
     for repository in original.into_iter().chain([&backup.repository]) {
         let epochs = manifest::highest_epochs(repository).await?;
         highest = epochs.into_iter().fold(highest, Ord::max);
@@ -308,7 +310,17 @@ async fn reserve_era(
             others_ms.extend(created_ms.filter(|ms| *ms != own.as_of_ms()));
         }
     }
-    if own.is_of_local_mesh() && era_min.is_none() {
+    if let Some(era_min) = era_min {
+        let next = next_era(highest, last).unwrap_or(Era::MAX).0;
+        let allowed = (next + SKIPPED_ERAS_MAX).min(Era::MAX.0);
+        ensure!(
+            era_min <= allowed,
+            "--era {era_min} would use up too many of the {} eras, which limit the number of \
+             restores. The next one that these backups know of is {next}: pass at most {allowed}",
+            Era::MAX.0
+        );
+        last = last.max(Era(era_min.saturating_sub(1)));
+    } else if own.is_of_local_mesh() {
         for _ in 0..UNRECORDED_ERAS_MAX {
             last = next_era(highest, last).unwrap_or(Era::MAX);
         }
