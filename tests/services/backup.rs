@@ -154,9 +154,11 @@ async fn all_zones_of_a_busy_mesh_are_restored_with_their_files_keys_and_tokens(
         fs::rename(mesh.dir().join("aside"), &lost).unwrap();
     }
 
-    let inside = format!("file://{}/us-east/backups", mesh.dir().display());
-    assert_fails(mesh.command(&["backup", "create", "--to", &inside]), "inside a region's data")
-        .await;
+    for folder in ["backups", "us-east/backups"] {
+        let inside = format!("file://{}/{folder}", mesh.dir().display());
+        let create = mesh.command(&["backup", "create", "--to", &inside]);
+        assert_fails(create, "inside the data directory").await;
+    }
     let key = target.path().join("keys/dev.pem");
     fs::create_dir(target.path().join("keys")).and_then(|()| fs::write(&key, "other")).unwrap();
     assert_fails(mesh.command(&restore), "differs from the backup's").await;

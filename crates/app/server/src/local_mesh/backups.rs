@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
 use auth::private::TEMP_PREFIX;
-use backup::{Backup, Settings, Summary, ZoneAccess};
+use backup::{Backup, Location, Settings, Summary, ZoneAccess};
 use control_api::discovery::{LocalMesh, URL_FILE};
 use control_api::out;
 use kms::Kms;
@@ -74,6 +74,17 @@ pub(super) async fn serve(
     let work =
         move || runtime.block_on(cancel.run_until_cancelled(Box::pin(data.back_up(request))));
     tokio::task::spawn_blocking(work).await?.context("the backup was cancelled")?
+}
+
+/// Refuses a destination inside the data directory.
+pub(super) fn ensure_outside(to: &Location, data_dir: &Path) -> anyhow::Result<()> {
+    let Some(folder) = to.url.strip_prefix("file://").map(Path::new) else { return Ok(()) };
+    let existing = folder.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
+    ensure!(
+        !existing.starts_with(data_dir.canonicalize()?),
+        "it is inside the data directory, and would be lost with it"
+    );
+    Ok(())
 }
 
 impl LocalData {
@@ -174,14 +185,7 @@ impl LocalData {
     }
 
     pub(crate) async fn back_up(&self, mut request: BackupRequest) -> anyhow::Result<Summary> {
-        if let Some(folder) = request.to.url.strip_prefix("file://") {
-            let existing = Path::new(folder).ancestors().find_map(|it| it.canonicalize().ok());
-            let (existing, dir) = (existing.unwrap_or_default(), self.dir.canonicalize()?);
-            ensure!(
-                self.world.regions.iter().all(|it| !existing.starts_with(dir.join(&it.name))),
-                "{folder} is inside a region's data: choose another destination"
-            );
-        }
+        ensure_outside(&request.to, &self.dir).with_context(|| request.to.url.clone())?;
         let (zone, mut warnings) = self.zone(&request.zone, Purpose::Backup).await?;
         // The world file may have an edit that was rejected, or has not been reloaded yet.
         let mut settings = Settings::from([(WORLD.to_owned(), self.world_text.clone().into())]);

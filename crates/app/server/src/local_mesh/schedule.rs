@@ -277,15 +277,11 @@ async fn check_location(
     is_production: bool,
 ) -> anyhow::Result<()> {
     let dir = data.dir();
-    if let Some(folder) = to.url.strip_prefix("file://").map(Path::new) {
-        let existing = folder.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
-        ensure!(
-            !existing.starts_with(dir.canonicalize()?),
-            "it is inside the data directory, and would be lost with it"
-        );
-        if !folder.try_exists()? {
-            return Ok(());
-        }
+    backups::ensure_outside(to, dir)?;
+    if let Some(folder) = to.url.strip_prefix("file://").map(Path::new)
+        && !folder.try_exists()?
+    {
+        return Ok(());
     }
     if data.is_new() {
         // No user data is sent, so the rules are those of a zone that may reach any host.
