@@ -151,6 +151,7 @@ async fn has_no_conveniences(server: &Server, admin: &User, group: &str) {
     assert_eq!(admin.get("/v1/config").await["dev_login"], false);
     assert_eq!(admin.status("POST", "/v1/dev/token", json!({"user": "eve"})).await, 404);
     server.fails("hearth token --user eve", "no development key").await;
+    server.fails("hearth region kill main", "simulates no failures").await;
     assert!(!server.path("data/keys/dev.pem").exists());
     assert_eq!(server.run("find data backups -perm /077").await.stdout, b"");
     let hook =

@@ -91,6 +91,9 @@ impl LocalWorld {
             async move { core.execute(&world, &command).await }
         };
         match command {
+            AdminCommand::Kill(_) | AdminCommand::Cut(..) if self.resources.site.is_some() => {
+                bail!("a server with --url simulates no failures: rehearse them in a demo")
+            }
             AdminCommand::Kill(Target::Region(id)) => self.region_by_id(*id)?.kill().await?,
             AdminCommand::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,
             AdminCommand::Restore(Target::Region(id)) => self.region_by_id(*id)?.restore().await?,
