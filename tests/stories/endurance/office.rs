@@ -90,8 +90,10 @@ impl Office {
         let reply = guest.send_fields(group, json!({"body": "reply", "thread": seq})).await;
         let reply = reply["seq"].as_u64().unwrap();
         guest.edit(group, reply, "edited").await;
-        let report = host.report(group, reply).await.body;
-        assert_eq!(host.resolve(&report, "dismiss").await.status, 200);
+        // The host would reach the daily limit of reports.
+        let report = guest.report(group, seq).await;
+        assert!(report.status < 300, "{report:?}");
+        assert_eq!(host.resolve(&report.body, "dismiss").await.status, 200);
         host.request_ok("POST", &self.hook, json!({"body": "built", "client_msg_id": word})).await;
 
         let address = text(&mesh.ready["regions"][2]["mqtt"]);
