@@ -60,6 +60,9 @@ impl Raw {
     pub(crate) async fn connect(from: [u8; 4], edge: &str) -> Option<Self> {
         let edge: SocketAddr = edge.trim_start_matches("http://").parse().unwrap();
         let socket = TcpSocket::new_v4().ok()?;
+        // Linux would grow the buffer to 4 MB. Filling those of many flooding sessions takes a core
+        // from the mesh without sending it more, which a remote attacker cannot do.
+        socket.set_send_buffer_size(32 * 1024).ok()?;
         socket.bind((Ipv4Addr::from(from), 0).into()).ok()?;
         let stream: Box<dyn Io> = Box::new(socket.connect(edge).await.ok()?);
         Some(Self(BufReader::new(stream)))
