@@ -167,7 +167,8 @@ impl Operator {
         self.deployment.list_nodes();
         self.roll_out(REMOVE, &grown_world("retired", "active")).await;
         self.until_out_of_service(true).await;
-        assert!(!self.core(4).metrics().await.contains("datacenter=\"dc1\""));
+        let series = http::series(&self.core(4).admin()).await;
+        assert!(!series.keys().any(|name| name.contains("datacenter=\"dc1\"")));
         for (number, regions) in [(6, &[1, 2, 3, 4][..]), (8, &[2, 3, 4][..])] {
             let step = self.until(REMOVE, "repair").await;
             assert_eq!(step["step"], number);
@@ -179,10 +180,12 @@ impl Operator {
 
     /// Waits for the gauge that silences the alerts about the first region.
     async fn until_out_of_service(&self, expected: bool) {
-        let value = u8::from(expected);
-        let gauge = format!("hearth_region_out_of_service{{region=\"{}\"}} {value}", REGIONS[0]);
-        let is_reported = || async { self.core(4).metrics().await.contains(&gauge).then_some(()) };
-        eventually_within(STEP_TIMEOUT, &gauge, is_reported).await;
+        let gauge = format!("hearth_region_out_of_service{{region=\"{}\"}}", REGIONS[0]);
+        eventually_within(STEP_TIMEOUT, &format!("{gauge} to be {expected}"), || async {
+            let is_set = http::series(&self.core(4).admin()).await[&gauge] > 0.0;
+            (is_set == expected).then_some(())
+        })
+        .await;
     }
 
     fn user(&self, tenant: &str, region: usize) -> User {
