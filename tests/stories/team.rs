@@ -202,6 +202,10 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
         server.fails(&format!("{up} --data {dir}"), reason).await;
         assert!(!server.path(dir).join("hearth.lock").exists());
     }
+    // A zone's backups are in a folder with its name.
+    let beside = format!("{up} --data home/team --backup-to home");
+    server.fails(&beside, "inside the data directory").await;
+    server.fails("hearth backup create --to missing/../data", "does not exist").await;
 
     // A directory in whose place a restored backup has run is refused before it starts a new era.
     server.kill().await;

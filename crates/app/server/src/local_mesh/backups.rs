@@ -76,12 +76,16 @@ pub(super) async fn serve(
     tokio::task::spawn_blocking(work).await?.context("the backup was cancelled")?
 }
 
-/// Refuses a destination inside the data directory.
-pub(super) fn ensure_outside(to: &Location, data_dir: &Path) -> anyhow::Result<()> {
-    let Some(folder) = to.url.strip_prefix("file://").map(Path::new) else { return Ok(()) };
-    let existing = folder.ancestors().find_map(|it| it.canonicalize().ok()).unwrap_or_default();
+/// Refuses a destination that would keep the backups of `zone` inside the data directory.
+pub(super) fn ensure_outside(to: &Location, zone: &str, data_dir: &Path) -> anyhow::Result<()> {
+    let Some(root) = to.url.strip_prefix("file://") else { return Ok(()) };
+    let mut existing = Path::new(root).join(zone);
+    while !existing.exists() {
+        ensure!(!existing.ends_with(".."), "it has `..` after a folder that does not exist");
+        ensure!(existing.pop(), "no part of it exists");
+    }
     ensure!(
-        !existing.starts_with(data_dir.canonicalize()?),
+        !existing.canonicalize()?.starts_with(data_dir.canonicalize()?),
         "it is inside the data directory, and would be lost with it"
     );
     Ok(())
@@ -185,7 +189,8 @@ impl LocalData {
     }
 
     pub(crate) async fn back_up(&self, mut request: BackupRequest) -> anyhow::Result<Summary> {
-        ensure_outside(&request.to, &self.dir).with_context(|| request.to.url.clone())?;
+        ensure_outside(&request.to, &request.zone, &self.dir)
+            .with_context(|| request.to.url.clone())?;
         let (zone, mut warnings) = self.zone(&request.zone, Purpose::Backup).await?;
         // The world file may have an edit that was rejected, or has not been reloaded yet.
         let mut settings = Settings::from([(WORLD.to_owned(), self.world_text.clone().into())]);

@@ -265,6 +265,7 @@ async fn check_destination(
     resources: &Resources,
     zone: &Zone,
 ) -> anyhow::Result<()> {
+    backups::ensure_outside(to, &zone.name, &resources.data_dir)?;
     let access = LocalData::of_running(resources)?.ledgers(zone).await?;
     let repository = to.create(&access.kms.egress, zone).await?;
     backup::check_destination(&access, &repository).await
@@ -277,7 +278,6 @@ async fn check_location(
     is_production: bool,
 ) -> anyhow::Result<()> {
     let dir = data.dir();
-    backups::ensure_outside(to, dir)?;
     if let Some(folder) = to.url.strip_prefix("file://").map(Path::new)
         && !folder.try_exists()?
     {
