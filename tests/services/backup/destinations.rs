@@ -119,8 +119,12 @@ async fn a_restore_cannot_use_up_the_eras_of_a_destination() {
         assert_fails(restore(era), "pass at most 17").await;
     }
     assert!(!backups.path("eras").exists());
-    notes(restore("17"));
-    assert!(backups.path("eras/17").exists());
+
+    // The error tells the operator how to record an era that was used elsewhere.
+    fs::create_dir(backups.path("eras")).unwrap();
+    fs::write(backups.path("eras/30"), "unknown\n").unwrap();
+    notes(restore("47"));
+    assert!(backups.path("eras/47").exists());
 }
 
 fn copy_into(from: &Path, to: &Path) {

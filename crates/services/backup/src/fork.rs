@@ -316,8 +316,11 @@ async fn reserve_era(
         ensure!(
             era_min <= allowed,
             "--era {era_min} would use up too many of the {} eras, which limit the number of \
-             restores. The next one that these backups know of is {next}: pass at most {allowed}",
-            Era::MAX.0
+             restores. The next one that these backups know of is {next}: pass at most {allowed}. \
+             Never reuse an era: if a higher one has been used, first write `{UNKNOWN_TIME}` to a \
+             file with its number in {}",
+            Era::MAX.0,
+            backup.repository.describe(ERAS)
         );
         last = last.max(Era(era_min.saturating_sub(1)));
     } else if own.is_of_local_mesh() {
