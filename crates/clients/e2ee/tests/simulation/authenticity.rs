@@ -199,6 +199,16 @@ fn an_edit_applies_only_to_its_own_message() {
 }
 
 #[test]
+fn a_live_edit_cannot_be_moved_to_another_message() {
+    let (world, id, [mut ann, mut bob]) = World::with(Direct, ["ann", "bob"]);
+    ["one", "two"].iter().for_each(|body| ann.send(&id, body));
+    bob.read(&id);
+    let moved = ann.intercept(&id, edit(1, "moved"));
+    world.server().at(&id).edit(&ann.name, 2, &moved).unwrap();
+    assert_eq!(bob.read(&id), ["one", FORGED]);
+}
+
+#[test]
 fn a_member_and_the_server_cannot_write_or_edit_as_another_member() {
     let (world, id, [mut ann, mut bob]) = World::with(Group, ["ann", "bob"]);
     let mut eve = Rogue::member(&world, &id, "eve");

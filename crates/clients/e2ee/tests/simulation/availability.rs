@@ -1,6 +1,6 @@
 //! An honest server, and the accidents of ordinary use.
 
-use hearth_e2ee::{Notice, Undecryptable, WINDOW, Wait};
+use hearth_e2ee::{Notice, Outgoing, Undecryptable, WINDOW, Wait};
 use serde_json::json;
 
 use crate::client::{Client, edit, text};
@@ -94,7 +94,7 @@ fn a_restored_copy_learns_from_the_log_that_its_keys_are_used() {
 fn a_restored_copy_with_another_storage_id_replaces_its_keys_whatever_the_log_shows() {
     assert_no_key_reuse(|_, id, ann| {
         ann.intercept(id, text("hidden"));
-        ann.storage_id = "copy".into();
+        ann.options.storage_id = "copy".into();
     });
 }
 
@@ -257,4 +257,73 @@ fn a_removed_member_who_has_missed_a_commit_sees_no_forgery() {
     let last = frames.as_array().unwrap().last().unwrap();
     bob.receive(&id, std::slice::from_ref(last)).unwrap();
     assert_eq!(bob.shown[0].opened.problem, Some(Undecryptable::NotForDevice));
+}
+
+#[test]
+fn a_message_stays_in_the_outbox_while_the_keys_are_contended() {
+    let (world, id, [mut ann]) = World::with(Group, ["ann"]);
+    let mut bob = world.sign_in("bob", "phone");
+    world.server().at(&id).add("bob");
+    world.server().refusal =
+        Some(|path, body| require(!path.contains("/mls") || body.is_null(), "mls_stale_epoch"));
+    assert_eq!(ann.try_send(&id, text("hello")).unwrap_err().code, "overloaded");
+    world.server().refusal = None;
+    assert_eq!(ann.flush(&id), Ok(None));
+    assert_eq!(bob.read(&id), ["hello"]);
+}
+
+#[test]
+fn a_late_edit_of_a_deleted_message_is_no_forgery() {
+    let (world, id, [mut ann, mut bob]) = World::with(Direct, ["ann", "bob"]);
+    ann.send(&id, "original");
+    bob.listen(&id).unwrap();
+    ann.core.post(&id, edit(1, "edited")).done();
+    world.server().at(&id).delete(1);
+    bob.listen(&id).unwrap();
+    let shown = &bob.shown.last().unwrap().opened;
+    assert_eq!((shown.body.as_str(), shown.problem), ("", None));
+}
+
+#[test]
+fn a_reply_without_content_stays_in_its_thread() {
+    let (world, id, [mut ann]) = World::with(Group, ["ann"]);
+    ann.send(&id, "root");
+    for body in ["deleted", "unreadable"] {
+        ann.core.post(&id, Outgoing { thread: Some(1), ..text(body) }).done();
+    }
+    world.server().at(&id).delete(2);
+    world.server().at(&id).add("bob");
+    let mut bob = world.sign_in("bob", "phone");
+    assert_eq!(bob.read(&id), ["<not_for_device>", "", "<not_for_device>"]);
+    assert_eq!(
+        Vec::from_iter(bob.shown.iter().map(|it| it.opened.thread)),
+        [None, Some(1), Some(1)]
+    );
+}
+
+#[test]
+fn a_former_member_forgets_the_conversation_only_if_configured_to() {
+    for forget_left in [false, true] {
+        let (world, id, [mut ann, mut bob]) = World::with(Group, ["ann", "bob"]);
+        ann.send(&id, "secret");
+        bob.listen(&id).unwrap();
+        world.server().at(&id).remove("bob");
+        bob.options.forget_left = forget_left;
+        bob.restart();
+        bob.idle();
+        let found = bob.core.search(&|text| text == "secret", 1).done();
+        assert_eq!(found.is_empty(), forget_left);
+    }
+}
+
+#[test]
+fn a_commit_whose_devices_are_refused_is_retried_a_few_times() {
+    let (world, id, [mut ann]) = World::with(Group, ["ann"]);
+    world.sign_in("bob", "phone");
+    world.server().at(&id).add("bob");
+    world.server().transcript.clear();
+    world.server().refusal =
+        Some(|_, body| require(body["commit"].is_null(), "mls_client_mismatch"));
+    assert_eq!(ann.try_send(&id, text("hello")).unwrap_err().code, "mls_client_mismatch");
+    assert_eq!(world.server().transcript.iter().filter(|it| it["commit"].is_string()).count(), 9);
 }

@@ -19,7 +19,8 @@ pub(crate) struct Client {
     pub(crate) name: Name,
     pub(crate) core: Arc<Device>,
     pub(crate) machine: Machine,
-    pub(crate) storage_id: String,
+    /// The options of the next start.
+    pub(crate) options: Options,
     pub(crate) outboxes: BTreeMap<String, Outbox>,
     /// Every distinct ciphertext, in the order of encryption.
     pub(crate) encrypted: Vec<Arc<Encrypted>>,
@@ -67,10 +68,8 @@ pub(crate) fn edit(seq: u64, body: &str) -> Outgoing {
     Outgoing { edit_of: Some(seq), ..text(body) }
 }
 
-fn start(machine: &Machine, name: &Name, storage_id: &str) -> Arc<Device> {
-    let Name { user, device } = name.clone();
-    let options = Options { user, device, storage_id: storage_id.to_owned(), forget_left: false };
-    let core = Device::new(Arc::new(machine.clone()), options);
+fn start(machine: &Machine, options: &Options) -> Arc<Device> {
+    let core = Device::new(Arc::new(machine.clone()), options.clone());
     core.on_connected();
     Arc::new(core)
 }
@@ -79,11 +78,13 @@ impl Client {
     pub(crate) fn new(world: &World, user: &str, device: &str) -> Self {
         let name = Name::new(user, device);
         let machine = Machine::new(world, &name);
+        let Name { user, device } = name.clone();
+        let options = Options { user, device, storage_id: String::new(), forget_left: false };
         Self {
-            core: start(&machine, &name, ""),
+            core: start(&machine, &options),
             name,
             machine,
-            storage_id: String::new(),
+            options,
             outboxes: BTreeMap::new(),
             encrypted: Vec::new(),
             acknowledged: Vec::new(),
@@ -98,7 +99,7 @@ impl Client {
     pub(crate) fn restart(&mut self) {
         self.machine.state().jobs.clear();
         self.machine.state().has_crashed = false;
-        self.core = start(&self.machine, &self.name, &self.storage_id);
+        self.core = start(&self.machine, &self.options);
         self.cursors.clear();
         self.restarts += 1;
         self.outboxes.values_mut().for_each(|outbox| outbox.in_flight.clear());

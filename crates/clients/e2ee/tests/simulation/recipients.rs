@@ -110,6 +110,7 @@ fn messages_wait_until_the_new_identity_of_a_verified_contact_is_confirmed() {
     assert_eq!(ann.flush(&id), Ok(None));
     assert_eq!(bob.read(&id), ["secret"]);
     assert_eq!(ann.participant(&id, "bob").trust, Trust::Unverified);
+    assert_eq!(ann.participant(&id, "ann").trust, Trust::Verified);
 }
 
 #[test]

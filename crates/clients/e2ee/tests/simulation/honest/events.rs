@@ -139,7 +139,7 @@ impl Run<'_> {
         let client = &mut self.clients[client];
         let copy = self.copies.get(&client.name)?.clone();
         if self.random.one_in(2) {
-            client.storage_id = storage_id;
+            client.options.storage_id = storage_id;
         }
         client.restore(copy);
         self.restored.insert(client.name.clone(), client.acknowledged.len());
