@@ -52,12 +52,18 @@ test("an administrator places a hold, erases a user, sets retention and reads th
   await officer.press("Erase a person or group");
   await officer.pick("Find people", "Sue Subject");
   await fill("to confirm", "delete");
+  const created = officer.page.waitForResponse(
+    (response) => response.request().method() === "POST" && response.url().endsWith("/erasures"),
+  );
   await officer.press("Erase permanently");
+  const { subject } = await (await created).json();
   await expect(() =>
     expect(user.http.get("/v1/inbox")).rejects.toMatchObject({ code: "erased" }),
   ).toPass();
-  await expect(officer.main).toContainText("Hidden");
   // The list also has the erasures of other tests.
+  await expect(officer.main.locator("li", { hasText: subject.slice(0, 6) })).toContainText(
+    "Hidden",
+  );
   await expect(officer.main).not.toContainText("Sue Subject");
   await officer.checkWideAndNarrow("erasures");
 

@@ -21,14 +21,17 @@ test("a report reaches a moderator, who deletes, suspends with a reason, and rei
 
   const warden = await chat.signIn(chat.user("warden"), undefined, { admin: true });
   await warden.administer("Reports");
-  await warden.press("Delete message", "Confirm");
-  await expect(warden.main).toContainText(
+  // The list also has the reports of other tests.
+  const report = warden.main.locator(".entry", { hasText: "since Monday" });
+  await report.getByRole("button", { name: "Delete message" }).click();
+  await warden.press("Confirm");
+  await expect(report).toContainText(
     /Harassment.*since Monday.*Nobody wants you here.*Message deleted/,
   );
   await expect(troll.bodies).toHaveText(["May I cross?", "Message deleted"]);
   await expect(gentle.button("Administration")).toHaveCount(0);
-  await warden.press("Suspend sender");
-  await warden.main.getByLabel("Reason that").fill("Insults");
+  await report.getByRole("button", { name: "Suspend sender" }).click();
+  await report.getByLabel("Reason that").fill("Insults");
   await warden.checkWideAndNarrow("reports");
   await warden.press("Confirm");
   await expect(troll.connection).toHaveText(/suspended: .Insults/);

@@ -19,7 +19,8 @@ const errors: string[] = [];
 const getJson = async (path: string) => (await fetch(admin + path)).json();
 
 test.beforeAll(async ({ browser }) => {
-  mesh = await Mesh.up();
+  // Without distances, a pause can be too short to be reported.
+  mesh = await Mesh.up({ args: ["--wan"] });
   admin = mesh.region("eu-west").admin;
   const printed = JSON.parse(await mesh.run("console", "--json"));
   expect(printed.url).toBe(`${admin}/console/`);

@@ -16,7 +16,8 @@ let adminToken: string;
 const fact = (name: string) => page.locator(`dt:text-is("${name}") + dd`);
 
 test.beforeAll(async ({ browser }) => {
-  mesh = await Mesh.up();
+  // Without distances, a pause can be too short to be reported.
+  mesh = await Mesh.up({ args: ["--wan"] });
   const { url, secret } = JSON.parse(await mesh.run("console", "--json"));
   adminToken = secret;
   page = await browser.newPage({ viewport: { width: 380, height: 800 } });

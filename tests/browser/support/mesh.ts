@@ -37,9 +37,9 @@ export class Mesh {
   ) {}
 
   /** `world` is the content of a world file. By default the mesh has three regions. */
-  static async up({ world }: { world?: string } = {}): Promise<Mesh> {
+  static async up({ world, args = [] }: { world?: string; args?: string[] } = {}): Promise<Mesh> {
     const directory = await mkdtemp(join(tmpdir(), "hearth-"));
-    const command = ["up", "--json", "--dev-login", "--data", join(directory, "data")];
+    const command = ["up", "--json", "--dev-login", "--data", join(directory, "data"), ...args];
     if (world) {
       await writeFile(join(directory, "world.toml"), world);
       command.push("--world", join(directory, "world.toml"));
