@@ -76,10 +76,15 @@ pub(super) async fn serve(
     tokio::task::spawn_blocking(work).await?.context("the backup was cancelled")?
 }
 
-/// Refuses a destination that would keep the backups of `zone` inside the data directory.
-pub(super) fn ensure_outside(to: &Location, zone: &str, data_dir: &Path) -> anyhow::Result<()> {
+/// Refuses a destination that is inside the data directory, or whose folder for `zone` is.
+pub(super) fn ensure_outside(
+    to: &Location,
+    zone: Option<&str>,
+    data_dir: &Path,
+) -> anyhow::Result<()> {
     let Some(root) = to.url.strip_prefix("file://") else { return Ok(()) };
-    let mut existing = Path::new(root).join(zone);
+    let mut existing = PathBuf::from(root);
+    existing.extend(zone);
     while !existing.exists() {
         ensure!(!existing.ends_with(".."), "it has `..` after a folder that does not exist");
         ensure!(existing.pop(), "no part of it exists");
@@ -189,7 +194,7 @@ impl LocalData {
     }
 
     pub(crate) async fn back_up(&self, mut request: BackupRequest) -> anyhow::Result<Summary> {
-        ensure_outside(&request.to, &request.zone, &self.dir)
+        ensure_outside(&request.to, Some(&request.zone), &self.dir)
             .with_context(|| request.to.url.clone())?;
         let (zone, mut warnings) = self.zone(&request.zone, Purpose::Backup).await?;
         // The world file may have an edit that was rejected, or has not been reloaded yet.

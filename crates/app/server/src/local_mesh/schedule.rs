@@ -265,7 +265,7 @@ async fn check_destination(
     resources: &Resources,
     zone: &Zone,
 ) -> anyhow::Result<()> {
-    backups::ensure_outside(to, &zone.name, &resources.data_dir)?;
+    backups::ensure_outside(to, Some(&zone.name), &resources.data_dir)?;
     let access = LocalData::of_running(resources)?.ledgers(zone).await?;
     let repository = to.create(&access.kms.egress, zone).await?;
     backup::check_destination(&access, &repository).await
@@ -278,6 +278,7 @@ async fn check_location(
     is_production: bool,
 ) -> anyhow::Result<()> {
     let dir = data.dir();
+    backups::ensure_outside(to, None, dir)?;
     if let Some(folder) = to.url.strip_prefix("file://").map(Path::new)
         && !folder.try_exists()?
     {
