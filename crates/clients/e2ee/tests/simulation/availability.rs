@@ -327,3 +327,28 @@ fn a_commit_whose_devices_are_refused_is_retried_a_few_times() {
     assert_eq!(ann.try_send(&id, text("hello")).unwrap_err().code, "mls_client_mismatch");
     assert_eq!(world.server().transcript.iter().filter(|it| it["commit"].is_string()).count(), 9);
 }
+
+#[test]
+fn reports_in_any_order_mark_only_their_own_messages() {
+    let (world, id, [mut ann, _]) = World::with(Group, ["ann", "bob"]);
+    ["one", "two", "three"].iter().for_each(|body| ann.send(&id, body));
+    for seq in [3, 1] {
+        let report = json!({"user_id": "bob", "from_seq": seq, "to_seq": seq});
+        world.server().at(&id).append("mls.unreadable", report);
+    }
+    ann.listen(&id).unwrap();
+    assert_eq!(ann.unreadable_for(&id, "bob"), [(1, 1), (3, 3)]);
+}
+
+#[test]
+fn a_sender_keeps_no_text_that_an_edit_has_replaced() {
+    let (_, id, [mut ann, _]) = World::with(Direct, ["ann", "bob"]);
+    let is_stored = |ann: &Client, text| ann.copy().values().any(|value| value.contains(text));
+    ann.send(&id, "original");
+    ann.core.post(&id, Outgoing { body: "regretted".into(), ..edit(1, "first") }).done();
+    ann.listen(&id).unwrap();
+    assert!(is_stored(&ann, "regretted"));
+    ann.core.post(&id, edit(1, "second")).done();
+    ann.listen(&id).unwrap();
+    assert!(!is_stored(&ann, "regretted"));
+}
