@@ -48,6 +48,12 @@ async fn wait_for_first(edge: &Edge, actor: &Actor, limit: u16, first: &[Convers
     }
 }
 
+/// Waits for the wall clock, which does not follow paused time. Conversations that were last active
+/// in the same millisecond are sorted by their random IDs.
+fn next_millisecond() {
+    std::thread::sleep(std::time::Duration::from_millis(1));
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
     let mut harness = Harness::start(ONE).await;
@@ -59,20 +65,25 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
         edge.create(&ann, id, &["bob"]).await;
         wait_for_inbox(&edge, "demo", "bob", id, true).await;
         groups.push(id);
+        next_millisecond();
     }
+    let send = async |group: usize, id: &str| {
+        edge.send(&ann, groups[group], id, "hello").await;
+        next_millisecond();
+    };
     // Send more messages than are individually notified, so that the last ones are found only
     // through the heads.
     for n in 0..7 {
-        edge.send(&ann, groups[2], &format!("m-{n}"), "hello").await;
-        edge.send(&ann, groups[5], &format!("m-{n}"), "hello").await;
+        send(2, &format!("m-{n}")).await;
+        send(5, &format!("m-{n}")).await;
     }
     let order = [5, 2, 8, 7, 6, 4, 3, 1, 0].map(|n| groups[n]);
     let (first, next) = wait_for_first(&edge, &bob, 3, &order[..3]).await;
     assert_eq!((first[0].head_seq, first[0].read_seq), (7, 0));
 
     // Activate a conversation from the first page, one from a later page, and a new one.
-    edge.send(&ann, groups[2], "late", "hello").await;
-    edge.send(&ann, groups[1], "late", "hello").await;
+    send(2, "late").await;
+    send(1, "late").await;
     let new = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, new, &["bob"]).await;
     wait_for_first(&edge, &bob, 3, &[new, groups[1], groups[2]]).await;
