@@ -12,6 +12,7 @@ fn an_unreadable_edit_is_reported_although_a_lost_device_has_read_the_original()
     ann.send(&id, "one");
     ann.core.post(&id, edit(1, "edited in time")).done();
     ann.send(&id, "two");
+    ann.core.post(&id, edit(1, "edited again in time")).done();
     ann.send(&id, "three");
     world.server().at(&id).receipts.insert(bob.name.clone(), 3);
     ann.core.post(&id, edit(2, "edited too late")).done();
