@@ -352,3 +352,14 @@ fn a_sender_keeps_no_text_that_an_edit_has_replaced() {
     ann.listen(&id).unwrap();
     assert!(!is_stored(&ann, "regretted"));
 }
+
+#[test]
+fn a_device_with_a_new_identity_replaces_its_leaf_although_a_failover_lost_the_proposal() {
+    let (world, id, [mut ann, mut bob]) = World::with(RegionalGroup, ["ann", "bob"]);
+    ann.send(&id, "old keys");
+    let copy = world.server().at(&id).clone();
+    ann.core.reset_identity().done();
+    world.server().at(&id).fail_over(copy);
+    ann.send(&id, "new keys");
+    assert_eq!(bob.read(&id), ["old keys", "new keys"]);
+}
