@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-use hearth_stories::eventually;
-use hearth_stories::markers;
+use futures_util::future::{join_all, select_all};
 use hearth_stories::mesh::{Mesh, assert_fails, small_world};
 use hearth_stories::user::{User, text};
+use hearth_stories::{eventually, http, markers};
 use serde_json::{Value, json};
 use wire::client::accounts::LoginRequest;
 
@@ -107,6 +106,15 @@ impl Login {
     }
 }
 
+/// Starts a mesh in which this many tenants have accounts.
+fn mesh_with_accounts(tenants: usize) -> Mesh {
+    Mesh::in_world(&small_world().replacen(
+        "[[tenant]]\n",
+        "[[tenant]]\naccounts = true\n",
+        tenants,
+    ))
+}
+
 fn operator_code(mesh: &Mesh, args: &[&str]) -> String {
     let link = mesh.run_ok(&[&["admin", "account"][..], args].concat());
     let mut link = link.trim();
@@ -130,8 +138,7 @@ fn sorted((a, b): (u16, u16)) -> [u16; 2] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
-    let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", 1);
-    let mesh = Mesh::in_world(&world);
+    let mesh = mesh_with_accounts(1);
     let [here, there] = ["eu-west", "us-east"].map(|region| Visitor::at(&mesh, region));
     let config = here.0.get("/v1/config").await;
     assert_eq!((&config["accounts"], &config["dev_login"]), (&json!(["demo"]), &json!(false)));
@@ -150,6 +157,8 @@ async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
         Box::pin(suspension_and_erasure_apply(&here, &root)),
         Box::pin(the_sdk_refreshes_its_token(&here)),
     );
+    let failures = r#"hearth_accounts_failures_total{kind="password"}"#;
+    assert!(http::counter(&mesh.admin("eu-west"), failures).await >= 20);
     Box::pin(a_renamed_account_is_found_by_its_username(&root.user)).await;
     let listed = root.user.list("/v1/accounts?limit=3", "accounts").await;
     assert_eq!(listed.len(), 7, "{listed:?}");
@@ -162,16 +171,14 @@ async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_erased_tenant_gets_no_setup_code() {
-    let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", 1);
-    let mesh = Mesh::in_world(&world);
+    let mesh = mesh_with_accounts(1);
     mesh.run_ok(&["admin", "tenant", "erase", "demo", "--confirm", "demo"]);
     assert_fails(mesh.command(&["admin", "account", "setup"]), "has been erased").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_warns_if_the_only_admin_registered_after_the_backup() {
-    let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", 1);
-    let mut mesh = Mesh::in_world(&world);
+    let mut mesh = mesh_with_accounts(1);
     let here = Visitor::at(&mesh, "eu-west");
     assert_eq!(here.register(&operator_code(&mesh, &["setup"]), "root").await, 201);
     let root = here.log_in("root", "laptop").await;
@@ -185,6 +192,40 @@ async fn a_restore_warns_if_the_only_admin_registered_after_the_backup() {
     mesh.kill_9();
     let warnings = restore(&mesh, &url, target.path());
     assert!(warnings.contains("tenant demo may have no admin account"), "{warnings}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_names_its_tenant_if_several_have_accounts() {
+    let mesh = mesh_with_accounts(2);
+    let link = mesh.run_ok(&["admin", "account", "setup", "--tenant", "demo"]);
+    assert!(link.trim().ends_with("&tenant=demo"), "{link}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_demotion_that_a_crash_interrupts_reaches_the_edges() {
+    let mut mesh = mesh_with_accounts(1);
+    let here = Visitor::at(&mesh, "eu-west");
+    assert_eq!(here.register(&operator_code(&mesh, &["setup"]), "root").await, 201);
+    let root = here.log_in("root", "laptop").await;
+    let promote = async |number: u8| {
+        let login = here.join(&root, &format!("admin {number}")).await;
+        assert_eq!(root.set_roles(&login, &["tenant_admin"]).await, 200);
+        here.refresh(&login).await
+    };
+    let admins = join_all((0..6).map(promote)).await;
+    // When the first demotion returns, others are stored but not yet published.
+    select_all(admins.iter().map(|admin| Box::pin(root.set_roles(admin, &[])))).await;
+    mesh.kill_9();
+    mesh.start();
+
+    let here = Visitor::at(&mesh, "eu-west");
+    for admin in &admins {
+        let user = User::with_token(here.0.edge.clone(), admin.user.token.clone());
+        // An invitation needs the stored role, whereas the list of bots trusts the edge.
+        if user.status("POST", "/v1/invitations", json!({})).await == 403 {
+            here.until_status(admin, "/v1/bots", 403).await;
+        }
+    }
 }
 
 async fn races_have_one_winner(here: &Visitor, there: &Visitor, root: &Login) {
@@ -315,6 +356,11 @@ async fn suspension_and_erasure_apply(here: &Visitor, root: &Login) {
     root.user.until_job(&erasure, "hidden").await;
     assert_eq!(here.try_password("dan", PASSWORD).await, 401);
     assert_ne!(here.join(root, "dan").await.id, dan.id);
+    eventually("the erased user's device to be told to delete its data", || async {
+        let refused = here.0.request("POST", "/v1/login/refresh", dan.body()).await;
+        (refused.body["detail"] == "this device was signed out").then_some(())
+    })
+    .await;
 }
 
 async fn a_renamed_account_is_found_by_its_username(root: &User) {

@@ -91,7 +91,8 @@ mod tests {
             assert_eq!(key(a), key(b));
         }
         assert_ne!(key("zoë"), key("zoe"));
-        for name in ["", " ann", "a  b", "an\u{200b}n", "a\nb", "a\u{202e}b"] {
+        for name in ["", " ann", "a  b", "an\u{200b}n", "a\nb", "a\u{1}b", "a\u{a0}b", "a\u{202e}b"]
+        {
             assert!(check_username(name).is_err(), "{name:?}");
         }
     }
