@@ -56,7 +56,10 @@ fn is_out_of_service(world: &World, region: &Region, failed_over: &FailedOver) -
         RegionState::Active => false,
         RegionState::Joining | RegionState::Retired => true,
         RegionState::Leaving => {
-            world.zones_of(region.id).all(|zone| failed_over.contains(&(zone.id, region.id)))
+            // A zone without single-region shards is never failed over.
+            let mut shards = world.shards_homed_in(region.id);
+            shards.retain(|shard| shard.durability == Durability::Region);
+            shards.iter().all(|shard| failed_over.contains(&(shard.zone, region.id)))
         }
     }
 }
@@ -126,9 +129,12 @@ mod tests {
 
     #[test]
     fn a_leaving_region_is_in_service_until_all_its_zones_are_failed_over() {
-        let world = World::default_world();
-        let first = &world.regions[0];
-        let all: FailedOver = world.zones_of(first.id).map(|zone| (zone.id, first.id)).collect();
+        let mut world = World::default_world();
+        let first = world.regions[0].clone();
+        // The second zone has no single-region shards, unlike the first and this one.
+        world.zones.push(world.zones[0].clone());
+        world.zones[2].id = wire::ZoneId(3);
+        let all = FailedOver::from([0, 2].map(|zone| (world.zones[zone].id, first.id)));
         let one: FailedOver = all.iter().copied().take(1).collect();
         for (state, failed_over, expected) in [
             (RegionState::Active, &all, false),
