@@ -139,6 +139,16 @@ mod tests {
     }
 
     #[test]
+    fn only_the_files_that_a_killed_process_left_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("secret");
+        create(&path, b"kept").unwrap();
+        let left = TempFile::write(&path, b"left").unwrap();
+        remove_temp_files(dir.path()).unwrap();
+        assert!(path.exists() && !left.path.exists());
+    }
+
+    #[test]
     fn the_group_may_read_only_a_file_that_root_owns() {
         let exposed = |owner| [0o400, 0o440, 0o460, 0o444].map(|mode| is_exposed_mode(owner, mode));
         assert_eq!(exposed(0), [false, false, true, true]);

@@ -75,6 +75,7 @@ fn the_error_identifies_a_malformed_weak_or_private_key() {
         (with(ec(), "y", "AAAA"), "x and y are not 32 bytes each"),
         (json!({"kty": "EC", "crv": "P-256", "x": P256_X}), "is missing a required parameter"),
         (with(rsa(), "n", &RSA_N[..172]), "n is not 2048 to 4096 bits long"),
+        (with(rsa(), "n", RSA_N.replacen('o', "Q", 1)), "n is not 2048 to 4096 bits long"),
         (with(rsa(), "n", RSA_N.repeat(3)), "n is not 2048 to 4096 bits long"),
         (with(rsa(), "e", "AQ"), "e is not an odd number from 3"),
         (with(rsa(), "e", "Ag"), "e is not an odd number from 3"),
