@@ -282,6 +282,11 @@ async fn logins_end_with_their_tokens(here: &Visitor, there: &Visitor, root: &Lo
 async fn invitations_end_with_a_sign_out(here: &Visitor, root: &Login) {
     let laptop = here.join(root, "gus").await;
     assert_eq!(root.set_roles(&laptop, &["tenant_admin"]).await, 200);
+    let revoked = laptop.invite().await;
+    let listed = root.user.get("/v1/invitations").await;
+    let id = text(&listed["invitations"][0]["invitation_id"]);
+    root.user.delete(&format!("/v1/invitations/{id}")).await;
+    assert_eq!(here.register(&revoked, "gus").await, 403);
     let kiosk = here.log_in("gus", "kiosk").await;
     let (own, other) = tokio::join!(laptop.invite(), kiosk.invite());
     // With a taken name, a valid code gives 409 and stays unused.
