@@ -1,7 +1,7 @@
 //! Renders an [`Outcome`] as an HTML report or as one line of JSON.
 //!
 //! The page is self-contained: it makes no network requests and is readable without JavaScript. All
-//! text from the outcome passes through [`text::Escaped`]. This module does not decide whether a
+//! text from the outcome passes through `text::Escaped`. This module does not decide whether a
 //! run passed.
 
 mod axis;

@@ -1,13 +1,13 @@
 //! `hearth up`: runs the whole mesh on this machine, using the embedded store and real QUIC and TCP
 //! sockets on loopback.
 //!
-//! Each node has its own runtime ([`node`]), so killing a node or a region ([`region`]) drops its
+//! Each node has its own runtime (`node`), so killing a node or a region (`region`) drops its
 //! tasks and sockets abruptly, like a process crash. The state that nodes share is in
-//! [`resources`]. Other commands locate the mesh through the files in [`data`] and operate it
-//! through [`control`].
+//! `resources`. Other commands locate the mesh through the files in `data` and operate it
+//! through `control`.
 //!
-//! With `--url` it is a production server: one edge serves the [`site`], [`acme`] provides its
-//! certificate, and [`schedule`] makes backups.
+//! With `--url` it is a production server: one edge serves the `site`, `acme` provides its
+//! certificate, and `schedule` makes backups.
 
 mod acme;
 pub(crate) mod backups;

@@ -2,27 +2,27 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`config`] | the node's configuration file |
-//! | [`context`] | the files that it refers to: the world, the addresses and the certificate |
-//! | [`store`] | connects to, validates and monitors the store cluster |
-//! | [`store_credentials`] | the password and TLS files for the store |
-//! | [`outages`] | detects lost regions, datacenters and store redundancy |
-//! | [`peers`] | periodically resolves the addresses of other nodes |
-//! | [`lifecycle`] | the node's state: starting, serving, draining or shutting down |
-//! | [`scrape`] | `/metrics` |
-//! | [`status`] | `/readyz` and `/status` |
-//! | [`operator`] | admin commands |
-//! | [`console`], [`reports`] | this node's console, and the exchange of reports with other nodes |
+//! | `config` | the node's configuration file |
+//! | `context` | the files that it refers to: the world, the addresses and the certificate |
+//! | `store` | connects to, validates and monitors the store cluster |
+//! | `store_credentials` | the password and TLS files for the store |
+//! | `outages` | detects lost regions, datacenters and store redundancy |
+//! | `peers` | periodically resolves the addresses of other nodes |
+//! | `lifecycle` | the node's state: starting, serving, draining or shutting down |
+//! | `scrape` | `/metrics` |
+//! | `status` | `/readyz` and `/status` |
+//! | `operator` | admin commands |
+//! | `console`, `reports` | this node's console, and the exchange of reports with other nodes |
 //! | [`origins`] | the web origins allowed to use an edge |
-//! | [`proxies`] | the proxies that an edge trusts |
-//! | [`redis`] | the Redis servers that hold the soft state of an edge's region |
-//! | [`watcher`], [`reload`] | detect and apply configuration changes at runtime |
-//! | [`doctor`] | tests the node and its dependencies from another process |
-//! | [`expiry`] | reports certificates that have expired or soon will |
-//! | [`tls`] | the certificate that an edge presents to clients |
-//! | [`trust`] | the keys with which an edge verifies tokens |
+//! | `proxies` | the proxies that an edge trusts |
+//! | `redis` | the Redis servers that hold the soft state of an edge's region |
+//! | `watcher`, `reload` | detect and apply configuration changes at runtime |
+//! | `doctor` | tests the node and its dependencies from another process |
+//! | `expiry` | reports certificates that have expired or soon will |
+//! | `tls` | the certificate that an edge presents to clients |
+//! | `trust` | the keys with which an edge verifies tokens |
 //!
-//! [`crate::assembly`] builds the node itself, as it does for `hearth up`. The admin listener
+//! `crate::assembly` builds the node itself, as it does for `hearth up`. The admin listener
 //! starts first, so that a node can report that it is waiting for its store.
 
 pub(crate) mod config;

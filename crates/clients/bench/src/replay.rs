@@ -3,10 +3,10 @@
 //! | module | purpose, in the order of a run |
 //! |---|---|
 //! | [`log`] | parses the log files |
-//! | [`plan`] | assigns each message a sender, a send time and an ID |
-//! | [`setup`] | creates one group per file, with its authors as members |
-//! | [`driver`] | sends the messages as a [`workload`], waits for their delivery, and detects stalls |
-//! | [`verdict`] | reads history from every region, checks the invariants and builds the summary |
+//! | `plan` | assigns each message a sender, a send time and an ID |
+//! | `setup` | creates one group per file, with its authors as members |
+//! | `driver` | sends the messages as a [`workload`], waits for their delivery, and detects stalls |
+//! | `verdict` | reads history from every region, checks the invariants and builds the summary |
 //!
 //! [`demo`] replays generated logs as the console's demo traffic.
 

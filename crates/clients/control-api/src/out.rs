@@ -15,7 +15,7 @@ pub fn line(text: impl std::fmt::Display) -> io::Result<()> {
 /// Writes a value to stdout as one line of JSON.
 ///
 /// # Errors
-/// The same as for [`line`].
+/// The same as for [`line()`].
 pub fn json(value: &impl Serialize) -> io::Result<()> {
     line(serde_json::to_string(value)?)
 }

@@ -2,16 +2,16 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`input`] | parses messages and slash commands |
-//! | [`controller`] | executes input through the SDK and updates the model |
-//! | [`profile`] | requests for profiles, blocking, and pinning or muting rooms |
-//! | [`model`] | the displayed state: rooms, messages, members and delivery status |
-//! | [`screen`], [`terminal`], [`compose`], [`draw`] | full-screen mode: event loop, terminal setup, input field and rendering |
-//! | [`lines`] | line mode, which accepts commands |
-//! | [`pipe`] | pipe mode, in which every line is a message |
-//! | [`follow`] | follow mode, which prints an encrypted conversation as JSON lines |
-//! | [`encrypted`] | requests for encrypted conversations: opening, devices and safety numbers |
-//! | [`account`] | requests for the user's identity: approval, backup and recovery |
+//! | `input` | parses messages and slash commands |
+//! | `controller` | executes input through the SDK and updates the model |
+//! | `profile` | requests for profiles, blocking, and pinning or muting rooms |
+//! | `model` | the displayed state: rooms, messages, members and delivery status |
+//! | `screen`, `terminal`, `compose`, `draw` | full-screen mode: event loop, terminal setup, input field and rendering |
+//! | `lines` | line mode, which accepts commands |
+//! | `pipe` | pipe mode, in which every line is a message |
+//! | `follow` | follow mode, which prints an encrypted conversation as JSON lines |
+//! | `encrypted` | requests for encrypted conversations: opening, devices and safety numbers |
+//! | `account` | requests for the user's identity: approval, backup and recovery |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

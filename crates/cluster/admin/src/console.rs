@@ -6,16 +6,16 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`meters`], [`histogram`] | per-node copies of the metrics that the console shows |
-//! | [`recorder`], [`changes`], [`ring`] | a node's own samples and events |
-//! | [`report`] | the report that a node sends to a console, and its validation |
-//! | [`deployment`] | access to nodes, over the mesh or within this process |
-//! | [`collector`], [`history`] | the merged reports of all nodes |
-//! | [`model`], [`impact`] | quorums, writable shards and the effect on tenants |
-//! | [`view`] | the body of `/v1/mesh` |
-//! | [`request`], [`plan`], [`orders`] | admin command requests, their dry runs and their history |
-//! | [`drill`] | demo traffic and the drill report |
-//! | [`service`], [`routes`], [`stream`] | the console's HTTP interface |
+//! | `meters`, `histogram` | per-node copies of the metrics that the console shows |
+//! | `recorder`, `changes`, `ring` | a node's own samples and events |
+//! | `report` | the report that a node sends to a console, and its validation |
+//! | `deployment` | access to nodes, over the mesh or within this process |
+//! | `collector`, `history` | the merged reports of all nodes |
+//! | `model`, `impact` | quorums, writable shards and the effect on tenants |
+//! | `view` | the body of `/v1/mesh` |
+//! | `request`, `plan`, `orders` | admin command requests, their dry runs and their history |
+//! | `drill` | demo traffic and the drill report |
+//! | `service`, `routes`, `stream` | the console's HTTP interface |
 //!
 //! Reports are only displayed and never drive a decision. Admin commands are never forwarded
 //! between nodes.

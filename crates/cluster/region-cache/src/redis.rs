@@ -2,10 +2,10 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`connect`] | options, TLS, and the connection that all calls share |
-//! | [`keys`] | key names and the encoding of a session |
-//! | [`purge`] | removes erased users from the keys and the files of each server |
-//! | [`scripts`] | Lua scripts that Redis runs atomically |
+//! | `connect` | options, TLS, and the connection that all calls share |
+//! | `keys` | key names and the encoding of a session |
+//! | `purge` | removes erased users from the keys and the files of each server |
+//! | `scripts` | Lua scripts that Redis runs atomically |
 //!
 //! All keys of a user hash to the same cluster slot. Every key has an expiry.
 

@@ -6,7 +6,7 @@
 //! | [`owner_view`] | the owner of each shard, according to this node's membership view |
 //! | [`connect`] | opens a stream to an owner and detects the owner's failure |
 //! | [`pending`] | ordered queue of outstanding requests, matched by id and resent on the next stream; no I/O |
-//! | [`client`] | the client used by cores, which resends commands until they receive a response |
+//! | `client` | the client used by cores, which resends commands until they receive a response |
 //! | [`parts`] | lookups and scans in a table or a directory that may have split |
 //! | [`table_copy`] | a copy of a table that is refreshed with its changes |
 //! | [`calls`] | finds a node that runs a service and calls it |

@@ -1,7 +1,7 @@
 //! A fair queue for the requests to one shard: two-level deficit round robin over groups and,
 //! within each group, over its members. Edges and the shard owner each have one.
 //!
-//! In each round a group is served up to [`QUANTUM_BYTES`], and so is each member within a group. A
+//! In each round a group is served up to `QUANTUM_BYTES`, and so is each member within a group. A
 //! member that sends many requests therefore delays only its own. Each member's requests stay in
 //! order, so a retry never overtakes the original request.
 

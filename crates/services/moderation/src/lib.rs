@@ -4,14 +4,14 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | [`rules`] | evaluates a tenant's automatic rules; no I/O |
-//! | [`tenants`] | stores the rules and holds a node's per-tenant state |
-//! | [`shown`] | lists the texts that a change shows to other users; no I/O |
-//! | [`consumer`] | checks those texts in the log |
-//! | [`reports`] | reports, their evidence, and moderator actions |
-//! | [`suspensions`] | suspends users and responds to the edges' polls |
-//! | [`successions`] | appoints successors for suspended owners |
-//! | [`api`] | the operations and the roles that they require |
+//! | `rules` | evaluates a tenant's automatic rules; no I/O |
+//! | `tenants` | stores the rules and holds a node's per-tenant state |
+//! | `shown` | lists the texts that a change shows to other users; no I/O |
+//! | `consumer` | checks those texts in the log |
+//! | `reports` | reports, their evidence, and moderator actions |
+//! | `suspensions` | suspends users and responds to the edges' polls |
+//! | `successions` | appoints successors for suspended owners |
+//! | `api` | the operations and the roles that they require |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 

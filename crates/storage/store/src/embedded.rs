@@ -18,7 +18,7 @@
 //! which the next startup can continue.
 //!
 //! **Guarantees.** A replica confirms a write after an fsync that covers it, and the store confirms
-//! it once the shard's quorum has ([`crate::quorum`]). Killing the process at any moment loses no
+//! it once the shard's quorum has (`crate::quorum`). Killing the process at any moment loses no
 //! confirmed write. Truncated files and flipped bits are detected when the store is opened: every
 //! commit is numbered and checksummed (`journal`, `highwater`), and every table file's checksum is
 //! verified (`tables`, `verifier`). Every row's checksum is verified on each read. A replica

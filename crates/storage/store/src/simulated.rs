@@ -134,11 +134,11 @@ impl Simulated {
         Arc::new(self.handle(region))
     }
 
-    /// Writes a seal even if the shard has been claimed again since, which [`Store::seal`] must
-    /// never do. Used to verify that the checker detects this bug.
+    /// Writes a seal even if the shard has been claimed again since, which a store must never do.
+    /// Used to verify that the checker detects this bug.
     ///
     /// # Errors
-    /// Same as [`Store::seal`].
+    /// Same as [`Leases::seal`](crate::Leases::seal).
     pub async fn seal_unchecked(
         &self,
         region: RegionId,

@@ -3,7 +3,7 @@
 //!
 //! A core keeps its lease alive ([`Renewal`](super::Renewal)). A claimant that must be sure that
 //! the core has stopped waits for the lease to expire and then revokes it
-//! ([`LeaseRevoker`](super::LeaseRevoker)). Each incarnation has one row in a per-zone table, which
+//! (see `lease_revoker.rs`). Each incarnation has one row in a per-zone table, which
 //! is changed only by conditional writes at SERIAL. An incarnation whose lease is revoked never
 //! acknowledges again, and the process continues under a new incarnation. Rows may be deleted, but
 //! only after much longer than any write can take, because a delayed registration must not revive a

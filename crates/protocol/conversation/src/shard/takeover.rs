@@ -1,7 +1,7 @@
 //! The takeover state machine, by which a claimant acquires a term that it may serve.
 //!
 //! 0. If the previous owner acknowledges under a timed lease and would not observe our fence,
-//!    revoke that lease ([`LeaseRevoker`], L4, R1).
+//!    revoke that lease (`LeaseRevoker`, L4, R1).
 //! 1. Claim the next epoch with a conditional write.
 //! 2. Write the fence and wait for its quorum.
 //! 3. **Then** read the log tail from the checkpoint. Keep the contiguous rows whose epochs own

@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 use super::Role;
 use crate::ids::{ConversationKind, TenantId, UserId};
 
-/// See [`Event::Created`].
+/// See [`Event::Created`](super::Event::Created).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Created {

@@ -32,7 +32,8 @@ pub enum Authority {
     Restore,
 }
 
-/// See [`Event::MembersChanged`]. The three lists are sorted and contain only actual changes.
+/// See [`Event::MembersChanged`](super::Event::MembersChanged). The three lists are sorted and
+/// contain only actual changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MembersChanged {

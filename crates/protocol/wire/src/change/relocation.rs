@@ -14,7 +14,7 @@ pub struct Home {
     pub shard: ShardId,
 }
 
-/// See [`Event::MovedOut`].
+/// See [`Event::MovedOut`](super::Event::MovedOut).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MovedOut {
@@ -28,7 +28,7 @@ pub struct MovedOut {
     pub tenures: Vec<Tenure>,
 }
 
-/// See [`Event::MovedIn`].
+/// See [`Event::MovedIn`](super::Event::MovedIn).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MovedIn {
@@ -37,7 +37,8 @@ pub struct MovedIn {
     /// The source shard.
     pub from: ShardId,
     /// From this change on, the client-visible epoch is this value plus the shard's epoch. It
-    /// equals the epoch of [`Event::MovedOut`], so the visible epoch keeps increasing.
+    /// equals the epoch of [`Event::MovedOut`](super::Event::MovedOut), so the visible epoch keeps
+    /// increasing.
     pub epoch_base: Epoch,
     /// See [`MovedOut::tenures`].
     pub tenures: Vec<Tenure>,

@@ -7,7 +7,7 @@ use super::StreamPosition;
 use crate::ids::{ClientMsgId, Epoch, UserId};
 use crate::message::Message;
 
-/// See [`Event::Revised`].
+/// See [`Event::Revised`](super::Event::Revised).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Revised {
@@ -52,7 +52,7 @@ impl Revised {
     }
 }
 
-/// See [`Event::Reacted`].
+/// See [`Event::Reacted`](super::Event::Reacted).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Reacted {
