@@ -268,8 +268,8 @@ impl Input {
             ("pin" | "unpin", _) => Self::Pin(verb == "pin", rest.join(" ")),
             ("pins", []) => Self::Pins,
             ("invite", []) => Self::Invite(None),
-            ("invite", [max_uses]) if let Ok(max_uses) = max_uses.parse() => {
-                Self::Invite(Some(max_uses))
+            ("invite", [max_uses]) => {
+                max_uses.parse().map_or_else(|_| Self::invalid(&verb), |n| Self::Invite(Some(n)))
             }
             ("join", [link]) => Self::Join(link.clone()),
             ("name", [_, ..]) => Self::Name(rest.join(" ")),
@@ -294,7 +294,7 @@ impl Input {
             ("answer", [_, ..]) => Self::ThreadReply(argument_text(command)),
             ("thread", _) => Self::Thread(rest.join(" ")),
             ("search", [_, ..]) => Self::Search(argument_text(command)),
-            ("jump", [number]) if let Ok(number) = number.parse() => Self::Jump(number),
+            ("jump", [number]) => number.parse().map_or_else(|_| Self::invalid(&verb), Self::Jump),
             ("upload", [_, ..]) => Self::Upload(argument_text(command)),
             ("save", _) => Self::Save(argument_text(command)),
             ("report", [reason, text @ ..]) => {
@@ -305,23 +305,26 @@ impl Input {
                 Self::Hooks(Hooks::Add(rest[1..].join(" ")))
             }
             ("hooks", [action, id]) if action == "remove" => Self::Hooks(Hooks::Remove(id.clone())),
-            (verb, rest) if let Some(command) = KeyCommand::parse(verb, rest) => {
-                Self::Keys(command)
-            }
             ("bell", [state]) if state == "on" || state == "off" => Self::Bell(state == "on"),
             ("history", []) => Self::History,
             ("rooms" | "inbox", []) => Self::Rooms,
             ("switch", [to]) => Self::Switch(to.clone()),
             ("help", _) => Self::Help,
             ("quit" | "exit", []) => Self::Quit,
-            _ => Self::Invalid(match help_of(&verb) {
-                Some(help) => format!("usage: {help}"),
-                None => format!(
-                    "unknown command /{verb}; use /help to list the commands, or //{verb} to \
-                 send it as text"
-                ),
-            }),
+            (verb, rest) => {
+                KeyCommand::parse(verb, rest).map_or_else(|| Self::invalid(verb), Self::Keys)
+            }
         }
+    }
+
+    fn invalid(verb: &str) -> Self {
+        Self::Invalid(match help_of(verb) {
+            Some(help) => format!("usage: {help}"),
+            None => format!(
+                "unknown command /{verb}; use /help to list the commands, or //{verb} to \
+                 send it as text"
+            ),
+        })
     }
 }
 
