@@ -9,6 +9,7 @@ use conversation::log::LogFrame;
 use conversation::projection::project;
 use hearth_core_region::Limits;
 use store::Store;
+use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::{Active, Change, Created, Event, Joined, Message, Recorded, Role, UserEvent};
 use wire::command::{Actor, Answer, Draft, InboxCursor, InboxItem, Query};
@@ -50,8 +51,11 @@ async fn wait_for_first(edge: &Edge, actor: &Actor, limit: u16, first: &[Convers
 
 /// Waits for the wall clock, which does not follow paused time. Conversations that were last active
 /// in the same millisecond are sorted by their random IDs.
-fn next_millisecond() {
-    std::thread::sleep(std::time::Duration::from_millis(1));
+async fn next_millisecond() {
+    let now_ms = unix_ms();
+    while unix_ms() == now_ms {
+        tokio::task::yield_now().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,11 +69,11 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
         edge.create(&ann, id, &["bob"]).await;
         wait_for_inbox(&edge, "demo", "bob", id, true).await;
         groups.push(id);
-        next_millisecond();
+        next_millisecond().await;
     }
     let send = async |group: usize, id: &str| {
         edge.send(&ann, groups[group], id, "hello").await;
-        next_millisecond();
+        next_millisecond().await;
     };
     // Send more messages than are individually notified, so that the last ones are found only
     // through the heads.
