@@ -115,7 +115,8 @@ impl Plan<'_> {
                 return Event::expired_message(message.seq);
             }
             Event::Revised(revised) if revised.message.seq < first_seq => return blank(),
-            Event::Followed(followed) if followed.from_seq < first_seq => {
+            // The scrub of the next expiry starts at `from_seq`, which is after this change.
+            Event::Followed(followed) if followed.from_seq <= first_seq => {
                 self.touch(followed.root);
                 return blank();
             }

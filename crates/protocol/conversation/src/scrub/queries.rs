@@ -195,7 +195,10 @@ impl Scrub {
                 Some(self.by_seq(kind, seq, last))
             }
             Layout::BySeq => {
-                let from = self.cursor.expired_seq?.max(seq);
+                let expired_seq = self.cursor.expired_seq?;
+                // The root of an expired reply may have expired earlier.
+                let is_by_root = matches!(kind, Kind::Thread | Kind::Reply | Kind::DeletedReply);
+                let from = if is_by_root { self.cursor.touched?.0 } else { expired_seq }.max(seq);
                 let to = last.min(self.cursor.first_seq - 1);
                 (from <= to).then(|| self.by_seq(kind, from, to))
             }

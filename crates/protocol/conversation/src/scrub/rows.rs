@@ -5,10 +5,10 @@ use wire::command::ScrubTarget;
 
 use super::{Plan, Scrub};
 use crate::projection::{
-    ClusteringKey, DedupeRow, EntryRow, FactsRow, FollowerRow, HandshakeRow, InboxRow, InviteRow,
-    Kind, MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition, PreviewRow, ReactorIndexRow,
-    ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow, SummaryRow, ThreadRow, WholeRow,
-    bucket_of, stamp_of_receipt,
+    ClusteringKey, DedupeRow, DeletedReplyRow, EntryRow, FactsRow, FollowerRow, HandshakeRow,
+    InboxRow, InviteRow, Kind, MemberRow, MentionRow, MessageRow, MlsDeviceRow, Partition,
+    PreviewRow, ReactorIndexRow, ReactorRow, ReplyRow, RestrictionRow, RowId, StampedRow,
+    SummaryRow, ThreadRow, WholeRow, bucket_of, stamp_of_receipt,
 };
 use crate::redact::anonymize::Anonymizer;
 
@@ -30,7 +30,8 @@ impl Scrub {
     pub(super) fn thread_to_check(&self, row: &StampedRow) -> Option<u64> {
         let ScrubTarget::Superseded { .. } = self.target else { return None };
         let FollowerRow { root, seq, .. } = row.read::<FollowerRow>()?;
-        (seq < self.cursor.first_seq).then_some(root)
+        let first_seq = self.cursor.first_seq;
+        (root < first_seq && seq <= first_seq).then_some(root)
     }
 }
 
@@ -80,7 +81,7 @@ impl Plan<'_> {
             Kind::Reactor => self.remove_with_index(row),
             // A thread stays open after its root has expired.
             Kind::Thread if self.has_unexpired_reply(row) => self.keep_author_as_follower(row),
-            Kind::Reply if self.has_unexpired_reply(row) => {}
+            Kind::Reply | Kind::DeletedReply if self.has_unexpired_reply(row) => {}
             // Only the rows of the user, of expired messages, or beyond the head are selected.
             Kind::Member
             | Kind::Role
@@ -161,8 +162,9 @@ impl Plan<'_> {
 
     fn has_unexpired_reply(&self, row: &StampedRow) -> bool {
         let reply_seq = row.read::<ReplyRow>().map(|it| it.seq);
+        let deleted_seq = row.read::<DeletedReplyRow>().map(|it| it.seq);
         let last_seq = row.read::<ThreadRow>().map(|it| it.last_seq);
-        reply_seq.or(last_seq).is_some_and(|seq| seq >= self.cursor.first_seq)
+        reply_seq.or(deleted_seq).or(last_seq).is_some_and(|seq| seq >= self.cursor.first_seq)
     }
 
     fn clear_cached_name(&mut self, row: &StampedRow) {

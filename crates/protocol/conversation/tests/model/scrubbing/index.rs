@@ -70,11 +70,23 @@ pub(super) fn send(shard: &mut Shard, by: &str, thread: Option<u64>, mentions: &
     shard.owner.head_seq()
 }
 
-pub(super) fn expire(shard: &mut Shard, first_seq: u64) {
+/// Returns the command of a retention sweep, and the scrub that follows it. Both start at the
+/// oldest message that is left.
+pub(super) fn expiry(shard: &Shard, first_seq: u64) -> (MeshCommand, ScrubTarget) {
+    let mut changes = shard.log.iter().flat_map(|frame| &frame.changes);
+    let oldest = changes.find(
+        |it| matches!(&it.event, Event::Message(sent) if sent.seq == shard.owner.first_seq()),
+    );
+    let after_ver = oldest.map_or(0, |it| it.ver - 1);
     let last_stamp = Position { epoch: shard.epoch, ..Position::default() };
-    let detached = Vec::new();
-    shard.try_run("ann", MeshCommand::Expire { first_seq, detached, after_ver: 0, last_stamp });
-    shard.scrub(&SUPERSEDED);
+    let command = MeshCommand::Expire { first_seq, detached: Vec::new(), after_ver, last_stamp };
+    (command, ScrubTarget::Superseded { after_ver })
+}
+
+pub(super) fn expire(shard: &mut Shard, first_seq: u64) {
+    let (command, target) = expiry(shard, first_seq);
+    shard.try_run("ann", command);
+    shard.scrub(&target);
 }
 
 fn listed(shard: &Shard, name: &str) -> BTreeSet<(IndexedPart, u64)> {

@@ -12,8 +12,9 @@ use wire::change::{
     Event, Message, PostPolicy, Reacted, Reactors, RestrictionKind, Role, Scrubbed, Setting,
 };
 use wire::command::{Amendment, Draft, MeshCommand, Query, ScrubTarget, UserCommand};
-use wire::{ConversationKind, InviteKey, Position, RegionId, UserId, codec};
+use wire::{ConversationKind, InviteKey, RegionId, UserId, codec};
 
+use super::index::expiry;
 use super::shard::{Rows, Shard, actor, amend, draft, user};
 
 pub(super) const USERS: [&str; 4] = ["mallory", "ann", "bob", "zoe"];
@@ -65,12 +66,7 @@ pub(super) fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
             UserCommand::Restrict { user: user(other), kind, until_ms: None }
         }
         19 => UserCommand::ChangeSettings(vec![Setting::Name(format!("<name-{n}>").into())]),
-        20 => {
-            let detached = Vec::new();
-            let last_stamp = Position { epoch: shard.epoch, ..Position::default() };
-            let expire = MeshCommand::Expire { first_seq: seq, detached, after_ver: 0, last_stamp };
-            return drop(shard.try_run(by, expire));
-        }
+        20 => return drop(shard.try_run(by, expiry(shard, seq).0)),
         _ => {
             let reported = ReportedReceipt { read: true, seq, private: false, away: false };
             let update = shard.owner.receive_receipt(&actor(by), reported, head_seq);

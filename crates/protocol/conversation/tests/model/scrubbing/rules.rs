@@ -3,8 +3,8 @@
 use hearth_conversation::dedupe::FORGOTTEN;
 use hearth_conversation::named_users;
 use hearth_conversation::projection::{
-    DedupeRow, FollowerRow, Kind, LastMentionRow, MentionRow, ReactorRow, ReplyRow, StampedRow,
-    ThreadRow,
+    DedupeRow, DeletedReplyRow, FollowerRow, Kind, LastMentionRow, MentionRow, ReactorRow,
+    ReplyRow, StampedRow, ThreadRow,
 };
 use hearth_conversation::scrub::{ZONE_TABLE, hides_nothing};
 use wire::change::{Event, RestrictionKind, Scrubbed, Setting, StreamPosition, UserEvent};
@@ -93,10 +93,10 @@ fn the_changes_that_pin_or_follow_a_message_expire_with_it() {
         let pins = events.iter().filter(|it| matches!(it, Event::Pinned(_))).count();
         (pins, events.iter().filter(|it| matches!(it, Event::Followed(_))).count())
     };
-    // A follow covers the replies from the next seq on.
-    for (first_seq, expected) in [(2, (1, 2)), (3, (0, 1)), (4, (0, 0))] {
+    for (first_seq, count) in [(2, 1), (3, 0)] {
         expire(&mut shard, first_seq);
-        assert_eq!(remaining(&shard), expected, "{first_seq}");
+        assert_eq!(remaining(&shard), (count, count), "{first_seq}");
+        assert_eq!(shard.rows.all::<FollowerRow>().len(), count, "{first_seq}");
     }
 }
 
@@ -111,6 +111,20 @@ fn a_thread_stays_until_its_last_reply_has_expired() {
         assert_eq!(shard.rows.all::<ThreadRow>().len(), threads);
         assert_eq!(shard.rows.all::<FollowerRow>().len(), 2 * threads, "both authors follow it");
         assert_eq!(Vec::from_iter(shard.rows.all::<ReplyRow>().iter().map(|it| it.seq)), replies);
+    }
+}
+
+#[test]
+fn a_deleted_reply_stays_uncounted_after_its_root_has_expired() {
+    let mut shard = group();
+    for thread in [None, Some(1), Some(1)] {
+        send(&mut shard, "ann", thread, &[]);
+    }
+    shard.run("ann", amend("d", 3, Amendment::Delete));
+    for (first_seq, deleted) in [(2, vec![3]), (3, vec![3]), (4, vec![])] {
+        expire(&mut shard, first_seq);
+        let rows = shard.rows.all::<DeletedReplyRow>();
+        assert_eq!(Vec::from_iter(rows.iter().map(|it| it.seq)), deleted, "from {first_seq}");
     }
 }
 
