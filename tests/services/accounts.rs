@@ -1,5 +1,6 @@
 //! Built-in accounts in three regions. The unit tests of the service cover the passage of time.
 
+use std::iter::zip;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -108,11 +109,14 @@ impl Login {
 
 /// Starts a mesh in which this many tenants have accounts.
 fn mesh_with_accounts(tenants: usize) -> Mesh {
-    Mesh::in_world(&small_world().replacen(
-        "[[tenant]]\n",
-        "[[tenant]]\naccounts = true\n",
-        tenants,
-    ))
+    mesh_with_accounts_and(tenants, &[])
+}
+
+fn mesh_with_accounts_and(tenants: usize, args: &[&str]) -> Mesh {
+    let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", tenants);
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("world.toml"), world).unwrap();
+    Mesh::up_on_with(dir, args)
 }
 
 fn operator_code(mesh: &Mesh, args: &[&str]) -> String {
@@ -226,6 +230,41 @@ async fn a_demotion_that_a_crash_interrupts_reaches_the_edges() {
             here.until_status(admin, "/v1/bots", 403).await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registration_that_a_crash_interrupts_does_not_use_up_its_invitation() {
+    let mut mesh = mesh_with_accounts_and(1, &["--wan"]);
+    let here = Visitor::at(&mesh, "eu-west");
+    assert_eq!(here.register(&operator_code(&mesh, &["setup"]), "root").await, 201);
+    let root = here.log_in("root", "laptop").await;
+    let codes = join_all((0..16).map(|_| root.invite())).await;
+    let names = Vec::from_iter((0..codes.len()).map(|number| format!("user {number}")));
+    // When the first registration returns, the others are at various steps.
+    select_all(zip(&codes, &names).map(|(code, name)| Box::pin(here.register(code, name)))).await;
+    mesh.kill_9();
+    mesh.start();
+
+    let here = Visitor::at(&mesh, "eu-west");
+    let complete = async |(code, name): (&String, &String)| {
+        // This is refused if the first attempt was committed.
+        here.register(code, name).await;
+        here.log_in(name, "laptop").await;
+    };
+    join_all(zip(&codes, &names).map(complete)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demotions_and_logouts_do_not_need_disabled_services() {
+    let mesh = mesh_with_accounts_and(1, &["--no-services"]);
+    let here = Visitor::at(&mesh, "eu-west");
+    assert_eq!(here.register(&operator_code(&mesh, &["setup"]), "root").await, 201);
+    let root = here.log_in("root", "laptop").await;
+    let ann = here.join(&root, "ann").await;
+    assert_eq!(root.set_roles(&ann, &["tenant_admin"]).await, 200);
+    assert_eq!(root.set_roles(&ann, &[]).await, 200);
+    assert_eq!(here.0.status("POST", "/v1/logout", ann.body()).await, 204);
+    here.assert_ended(&ann).await;
 }
 
 async fn races_have_one_winner(here: &Visitor, there: &Visitor, root: &Login) {

@@ -165,7 +165,9 @@ mod tests {
         schedule.succeeded(s(10), "");
         assert_eq!([(); 7].map(|()| schedule.failed(1.0).as_secs()), [2, 4, 8, 16, 32, 60, 60]);
         assert!(!schedule.is_expired(DAY) && schedule.is_expired(DAY + s(10)));
+        assert!(schedule.has_failed());
         schedule.succeeded(DAY, "");
+        assert!(!schedule.has_failed());
         assert_eq!(schedule.failed(0.0), s(1));
     }
 

@@ -62,6 +62,12 @@ fn forging_the_development_kid_fails_the_signature_check() {
 }
 
 #[test]
+fn a_signature_that_is_not_base64_is_malformed() {
+    let token = sign(&header(Algorithm::ES256, "e"), &claims(), &p256());
+    assert_eq!(mesh().check(&format!("{token}!")), Err(AuthError::Malformed));
+}
+
+#[test]
 fn alg_none_is_rejected_in_any_spelling() {
     let mesh = mesh();
     for alg in ["none", "None", "NONE", "nOnE", ""] {
