@@ -163,9 +163,13 @@ impl Plan<'_> {
                 }
                 TableEvent::Listed(_) | TableEvent::Stored(_) | TableEvent::Split(_) => {}
             },
-            // An interrupted scrub may have left the message's rows.
+            // An interrupted scrub may have left the message's rows, and those of its thread, whose
+            // root is no longer known.
             Event::Unknown(_) => {
-                change.event.expired_seq().map_or((), |seq| self.on_expired(seq, change.ver))
+                if let Some(seq) = change.event.expired_seq() {
+                    self.on_expired(seq, change.ver);
+                    self.touch(1);
+                }
             }
             // These are current, or contain nothing that can be superseded.
             Event::Message(_)

@@ -163,7 +163,8 @@ pub(super) async fn threads(
         if thread.replies > 0 && deleted.last() == Some(&thread.last_seq) {
             let replies = rows.replies(id, thread.root, 0, thread.last_seq, ROWS_MAX).await?;
             let last = replies.into_iter().rfind(|seq| deleted.binary_search(seq).is_err());
-            thread.last_seq = last.unwrap_or(thread.last_seq);
+            // The other replies may have expired, and the count still includes them.
+            thread.last_seq = last.unwrap_or(thread.root);
         }
     }
     Ok(threads)

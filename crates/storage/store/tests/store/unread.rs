@@ -3,7 +3,7 @@
 
 use conversation::log::LogFrame;
 use conversation::moving::DecisionContext;
-use conversation::projection::project_all;
+use conversation::projection::{ReplyRow, StampedRow, project_all};
 use conversation::sequencer::{Conversation, Decision};
 use conversation::shard::Starts;
 use hearth_store::Store;
@@ -15,8 +15,8 @@ use wire::command::{Actor, Amendment, Command, Draft, UserCommand};
 use wire::limits::MENTIONS_COUNTED;
 use wire::receipt::Receipt;
 use wire::{
-    ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, RegionId, ShardId, Slot,
-    TenantId, UserId, ZoneId,
+    ClientMsgId, ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId,
+    Slot, TenantId, UserId, ZoneId,
 };
 
 const SHARD: ShardId =
@@ -213,7 +213,7 @@ impl History {
     }
 }
 
-async fn check(steps: Vec<Step>, body: String) {
+async fn start(body: String) -> History {
     let world = Simulated::new(SimulatedOptions {
         seed: 1,
         regions: REGIONS.to_vec(),
@@ -226,6 +226,11 @@ async fn check(steps: Vec<Step>, body: String) {
         History { store, state, slot: 0, body, messages: Vec::new(), read: [0; USERS] };
     let members = (1..USERS).map(user).collect();
     history.run(0, UserCommand::create_group("tea", members)).await;
+    history
+}
+
+async fn check(steps: Vec<Step>, body: String) {
+    let mut history = start(body).await;
     for step in steps {
         history.step(step).await;
         for reader in 0..USERS {
@@ -241,6 +246,22 @@ async fn counts_are_exact_behind_many_or_long_messages_of_a_blocked_user() {
     let send = |by, count| Step::Send { by, mentions: 0, thread: None, count };
     check(vec![send(2, 3), send(1, 300), send(2, 150)], "x".repeat(16_000)).await;
     check(vec![send(2, 3), send(1, 2_200)], "hi".into()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_reply_is_not_the_last_one_after_the_earlier_replies_have_expired() {
+    let mut history = start("hi".into()).await;
+    for thread in [None, Some(1), Some(1)] {
+        history.run(0, UserCommand::Send(Draft { thread, ..history.draft(0) })).await;
+    }
+    let (client_msg_id, amendment) = (history.request_id(), Amendment::Delete);
+    history.run(0, UserCommand::Amend { client_msg_id, seq: 3, amendment }).await;
+    let at = Position { epoch: Epoch(1), slot: Slot(history.slot + 1) };
+    let expired = ReplyRow { conversation: ID, root: 1, seq: 2, reply_no: 1, at };
+    let removal = StampedRow::removal(StampedRow::new(&expired, at).id, at);
+    history.store.project(SHARD, vec![removal]).await.unwrap();
+    let notes = history.store.notes(ID, 1, 1, &user(0)).await.unwrap();
+    assert_eq!(notes[0].thread_last_seq, 1);
 }
 
 proptest! {

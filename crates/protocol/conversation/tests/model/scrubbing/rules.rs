@@ -115,6 +115,24 @@ fn a_thread_stays_until_its_last_reply_has_expired() {
 }
 
 #[test]
+fn a_repeated_scrub_finds_the_thread_of_a_reply_that_it_has_already_forgotten() {
+    let mut shard = group();
+    for thread in [None, Some(1)] {
+        send(&mut shard, "ann", thread, &[]);
+    }
+    expire(&mut shard, 2);
+    let (command, target) = index::expiry(&shard, 3);
+    shard.run("ann", command);
+    let mut cursor = bytes::Bytes::new();
+    while !events(&shard).contains(&Event::expired_message(2)) {
+        cursor = shard.step(&target, &cursor).0.unwrap();
+    }
+    assert_eq!(shard.rows.all::<ThreadRow>().len(), 1);
+    shard.scrub(&target);
+    assert_eq!(shard.rows.all::<ThreadRow>(), []);
+}
+
+#[test]
 fn a_deleted_reply_stays_uncounted_after_its_root_has_expired() {
     let mut shard = group();
     for thread in [None, Some(1), Some(1)] {
