@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use hearth_stories::deployment::{Deployment, Node, NodeRole, REGIONS};
@@ -140,7 +140,9 @@ async fn replace(deployment: &Deployment, node: &Node, program: &Path) {
     node.start_program(program);
     deployment.until_healthy().await;
     let after = status().await;
-    assert_eq!(before["version"] == after["version"], release() == hearth());
+    let version = Command::new(program).arg("--version").output().unwrap().stdout;
+    let version = String::from_utf8(version).unwrap();
+    assert_eq!(after["version"].as_str(), version.split_whitespace().nth(1));
     assert_eq!(before["world"], after["world"], "both versions must compute the same digest");
     println!("{} runs {}", node.name, after["version"]);
 }
