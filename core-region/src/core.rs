@@ -26,6 +26,7 @@ use crate::replication::follower::Followers;
 use crate::replication::replica::Replica;
 use crate::replication::watermark;
 use crate::status::CoreStatus;
+use crate::step_down::StepDown;
 use crate::votes::Standby;
 use consumer::Consumers;
 use shard_client::{Response, ShardClient};
@@ -76,6 +77,7 @@ struct Running {
     failover: Failover,
     followers: Followers,
     draining: watch::Sender<bool>,
+    stepped_down: watch::Receiver<Option<ShardId>>,
     tasks: Tasks,
 }
 
@@ -104,6 +106,8 @@ impl Core {
             limits.concurrent_reads,
         );
         let standby = Standby::default();
+        let (stepped_down_tx, stepped_down) = watch::channel(None);
+        let stalls = Arc::default();
         let ownership_options = OwnershipOptions {
             preload_permits: Arc::new(Semaphore::new(CORE_PRELOADS_MAX)),
             node: node.clone(),
@@ -120,8 +124,19 @@ impl Core {
             marks_origin: mesh.timings().origin.unwrap_or_else(tokio::time::Instant::now),
             restores: Restores::new(&world, node.region),
             failed_over: failover.subscribe(),
+            stalls: Arc::clone(&stalls),
+            stepped_down: stepped_down.clone(),
         };
-        let shards = Ownership::start(ownership_options, draining_rx.clone());
+        let shards = Ownership::start(ownership_options, draining_rx);
+        let step_down = StepDown {
+            world: world.clone(),
+            mesh: mesh.clone(),
+            store: store.clone(),
+            shards: shards.progress.clone(),
+            stalls,
+            stepped_down: stepped_down_tx,
+        };
+        tasks.spawn_until_stop("step-down", step_down.run());
         let intake = Intake {
             world: world.clone(),
             mesh: mesh.clone(),
@@ -134,7 +149,6 @@ impl Core {
             relays: Relays::new(mesh.clone(), limits.clone(), tasks.clone()),
             limits,
             tasks: tasks.clone(),
-            draining: draining_rx,
         };
         tasks.spawn("intake", intake::run(Arc::new(intake)));
         Self {
@@ -148,6 +162,7 @@ impl Core {
                 failover,
                 followers,
                 draining,
+                stepped_down,
                 tasks,
             }),
         }
@@ -157,6 +172,7 @@ impl Core {
     pub fn status(&self) -> CoreStatus {
         CoreStatus {
             draining: *self.running.draining.borrow(),
+            stepped_down: *self.running.stepped_down.borrow(),
             panicked: self.running.tasks.panicked(),
             shards: self.running.shards.progress.iter().map(|progress| progress.status()).collect(),
             followers: self.running.followers.status(),

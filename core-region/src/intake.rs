@@ -19,7 +19,6 @@ use std::sync::Arc;
 use mesh::Mesh;
 use store::Store;
 use tasks::Tasks;
-use tokio::sync::watch;
 use topology::World;
 use tracing::Instrument;
 use wire::stream::Purpose;
@@ -45,8 +44,6 @@ pub(crate) struct Intake {
     pub(crate) announcer: Announcer,
     pub(crate) limits: Arc<Limits>,
     pub(crate) tasks: Tasks,
-    /// Whether this core is draining and accepts no more shards.
-    pub(crate) draining: watch::Receiver<bool>,
 }
 
 /// Accepts channels until the mesh shuts down or the core stops.

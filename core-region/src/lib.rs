@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `intake` | accepts mesh streams and authorizes their requests |
 //! | `ownership` | claims and hands over shards, in agreement with the other cores |
+//! | `step_down` | gives up this core's shards while it cannot commit |
 //! | `owner` | one task per shard and term: decides, commits in batches, acknowledges |
 //! | `votes` | collects the votes of regions for multi-region commits and takeovers |
 //! | `feed` | delivers committed changes to subscribed streams, encoded once |
@@ -41,6 +42,7 @@ mod reads;
 mod replication;
 mod shard_table;
 mod status;
+mod step_down;
 mod votes;
 
 pub use crate::core::{Core, CoreOptions};
@@ -48,4 +50,6 @@ pub use inbox_notifier::InboxNotifier;
 pub use limits::Limits;
 pub use replication::failover::{FailoverError, FailoverReport, ShardLossEstimate};
 pub use replication::region_change;
-pub use status::{ConsumerStatus, CoreStatus, FollowerStatus, ShardStatus, Stage};
+pub use status::{
+    ConsumerStatus, CoreStatus, FollowerStatus, ShardStatus, Stage, Stall, StallCause,
+};

@@ -35,6 +35,7 @@
 //! | [`relocation`], [`moves`] | Moves conversations into and out of this shard |
 //! | [`commit`] | Fills and writes frames |
 //! | [`shedding`] | Sheds load while queueing delay is high |
+//! | [`watchdog`] | Detects stalled writes |
 //! | [`trimmer`] | Deletes old log rows |
 
 mod backlog;
@@ -66,6 +67,7 @@ mod task;
 mod trimmer;
 mod warmup;
 mod watch;
+mod watchdog;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,16 +12,16 @@ mod restores;
 mod runner;
 mod turns;
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::{Membership, Mesh};
 use tasks::Tasks;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use topology::World;
 use topology::placement::{self, FailedOver, LiveNodes, Owners};
-use wire::{NodeId, NodeRole, ShardId};
+use wire::{NodeId, NodeRole, ShardId, ZoneId};
 
 pub(crate) use self::restores::Restores;
 use self::runner::{Runner, RunnerOptions};
@@ -37,7 +37,8 @@ use consumer::Consumers;
 use shard_client::ShardClient;
 use store::Store;
 
-/// How long a newly started core waits to see all other cores before it claims any shard.
+/// How long a core that has started, or has regained a majority of a zone, waits to see all other
+/// cores. Without the wait it would take the shards of those that it reconnects to last.
 const MEMBERSHIP_SETTLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The node that should own a shard, according to this core's view of the membership.
@@ -73,6 +74,9 @@ pub(crate) struct OwnershipOptions {
     pub(crate) restores: Restores,
     pub(crate) lease_renewers: LeaseRenewers,
     pub(crate) failed_over: watch::Receiver<FailedOver>,
+    /// See [`crate::step_down::StepDown`] for these two.
+    pub(crate) stalls: Arc<Notify>,
+    pub(crate) stepped_down: watch::Receiver<Option<ShardId>>,
 }
 
 /// The ownership state of all shards that this core may have to serve.
@@ -97,8 +101,12 @@ impl Ownership {
             let (state_sender, state) = watch::channel(ShardState::Starting);
             let (handoff_sender, handoff) = mpsc::channel(1);
             let (desired_sender, desired_owner) = watch::channel(DesiredOwner::Unknown);
-            let progress_of_shard =
-                Arc::new(Progress::new(shard, options.node.clone(), state.clone()));
+            let progress_of_shard = Arc::new(Progress::new(
+                shard,
+                options.node.clone(),
+                state.clone(),
+                options.stalls.clone(),
+            ));
             states.insert(shard, state);
             handoffs.insert(shard, handoff_sender);
             progress.push(progress_of_shard.clone());
@@ -150,12 +158,17 @@ async fn supervise(
 ) {
     let mut membership = options.mesh.membership();
     let mut failed_over = options.failed_over.clone();
-    let all_cores_alive =
-        membership.wait_for(|membership| sees_all_cores(&options.world, membership));
-    // A timeout is harmless: a core that appears later is handed its shards then.
-    let _ = tokio::time::timeout(MEMBERSHIP_SETTLE_TIMEOUT, all_cores_alive).await;
+    // `None` until the first placement.
+    let mut majorities: Option<BTreeSet<ZoneId>> = None;
     loop {
+        let current = zones_with_majority(&options, &membership.borrow());
+        if majorities.is_none_or(|before| !current.is_subset(&before) && !claims_on_return()) {
+            let settled = membership.wait_for(|view| sees_all_cores(&options.world, view));
+            // A timeout is harmless: a core that appears later is handed its shards then.
+            let _ = tokio::time::timeout(MEMBERSHIP_SETTLE_TIMEOUT, settled).await;
+        }
         let view = membership.borrow_and_update().clone();
+        majorities = Some(zones_with_majority(&options, &view));
         let is_draining = *draining.borrow_and_update();
         let failovers = failed_over.borrow_and_update().clone();
         let nodes = view
@@ -197,6 +210,18 @@ fn desired(
     } else {
         DesiredOwner::ThisCore
     }
+}
+
+fn zones_with_majority(options: &OwnershipOptions, membership: &Membership) -> BTreeSet<ZoneId> {
+    let live = LiveNodes::from_view(membership.draining_flags());
+    let zones = options.world.zones_of(options.node.region).map(|zone| zone.id);
+    zones.filter(|zone| placement::sees_majority(&options.world, *zone, &live)).collect()
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn claims_on_return() -> bool {
+    fail::fail_point!("returning-region-claims", |_| true);
+    false
 }
 
 fn sees_all_cores(world: &World, membership: &Membership) -> bool {

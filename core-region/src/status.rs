@@ -1,10 +1,14 @@
 //! The externally visible status of a core and its shards.
 
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
 use consumer::runner::LagObserver;
 use conversation::shard::Term;
 use limits::overload::Work;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use wire::{NodeId, ShardId, Slot};
 
 use crate::shard_table::ShardState;
@@ -13,6 +17,9 @@ use crate::shard_table::ShardState;
 pub struct CoreStatus {
     /// Whether the core is handing its shards over to other cores.
     pub draining: bool,
+    /// The shard whose stalled writes have made the core step down. Until its writes succeed again,
+    /// other nodes treat it as draining.
+    pub stepped_down: Option<ShardId>,
     /// The names of tasks that have panicked. The core is unhealthy if there are any.
     pub panicked: Vec<&'static str>,
     /// Every shard that the core may have to serve.
@@ -71,6 +78,8 @@ pub struct ShardStatus {
     pub stage: Stage,
     /// The damage to its log that keeps this core from claiming the shard.
     pub damage: Option<String>,
+    /// What writes to the shard are waiting for on this core, if that takes unusually long.
+    pub stall: Option<Stall>,
     /// The owner of the shard, as known to this core.
     pub owner: Option<NodeId>,
     /// The epoch of the last term in which this core served the shard, or 0 if it never did.
@@ -92,6 +101,42 @@ pub struct ShardStatus {
     pub forks: usize,
     /// The consumers of the shard's log, as of the last term that this core served.
     pub consumers: Vec<ConsumerStatus>,
+}
+
+/// A wait of at least two seconds that delays the writes to a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stall {
+    pub cause: StallCause,
+    /// The length of the wait so far, rounded down to about a second.
+    pub duration: Duration,
+}
+
+/// What the writes to a shard are waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StallCause {
+    /// An append to the log, its votes, or a read of the fence.
+    Commit,
+    /// The renewal of this core's timed lease.
+    Lease,
+    /// The takeover of the shard.
+    Claim,
+    /// A read of a conversation's state.
+    Load,
+    /// The projection of committed frames.
+    Projection,
+}
+
+impl fmt::Display for Stall {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let awaited = match self.cause {
+            StallCause::Commit => "the store to confirm a commit",
+            StallCause::Lease => "the store to renew the timed lease",
+            StallCause::Claim => "the takeover to finish",
+            StallCause::Load => "the store to return a conversation",
+            StallCause::Projection => "the store to accept committed messages",
+        };
+        write!(formatter, "waiting {} s for {awaited}", self.duration.as_secs())
+    }
 }
 
 /// The status of one consumer of a shard log.
@@ -125,14 +170,22 @@ pub(crate) struct Progress {
     node: NodeId,
     state: watch::Receiver<ShardState>,
     status: Mutex<ShardStatus>,
+    /// Shared by all shards of the core, and notified of each stall.
+    stalls: Arc<Notify>,
 }
 
 impl Progress {
-    pub(crate) fn new(shard: ShardId, node: NodeId, state: watch::Receiver<ShardState>) -> Self {
+    pub(crate) fn new(
+        shard: ShardId,
+        node: NodeId,
+        state: watch::Receiver<ShardState>,
+        stalls: Arc<Notify>,
+    ) -> Self {
         let status = ShardStatus {
             shard,
             stage: Stage::Starting,
             damage: None,
+            stall: None,
             owner: None,
             epoch: 0,
             committed: 0,
@@ -144,7 +197,26 @@ impl Progress {
             forks: 0,
             consumers: Vec::new(),
         };
-        Self { node, state, status: Mutex::new(status) }
+        Self { node, state, status: Mutex::new(status), stalls }
+    }
+
+    pub(crate) fn shard(&self) -> ShardId {
+        self.status.lock().shard
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.state.borrow().stage() == Stage::Serving
+    }
+
+    pub(crate) fn stall(&self) -> Option<Stall> {
+        self.status.lock().stall
+    }
+
+    pub(crate) fn set_stall(&self, stall: Option<Stall>) {
+        self.status.lock().stall = stall;
+        if stall.is_some() {
+            self.stalls.notify_one();
+        }
     }
 
     pub(crate) fn status(&self) -> ShardStatus {
@@ -160,6 +232,7 @@ impl Progress {
         status.projected = term.start.0;
         status.forks = term.forks.len();
         status.shed = &[];
+        status.stall = None;
         status.consumers.clear();
     }
 

@@ -27,7 +27,7 @@ inhibit_rules:
     target_matchers: [window="6h"]
     equal: [alertname, region]
   - source_matchers: [alertname="HearthRegionUnreachable"]
-    target_matchers: ['alertname=~"Hearth(NoReadyNodes|NodeDown|NodeNotReady|StoreUnavailable)"']
+    target_matchers: ['alertname=~"Hearth(NoReadyNodes|NodeDown|NodeNotReady|StoreUnavailable|WritesStalled)"']
     equal: [region]
   - source_matchers: [alertname="HearthQuorumLost"]
     target_matchers: ['alertname=~"Hearth(ShardsUnavailable|StoreRedundancyLost)"']

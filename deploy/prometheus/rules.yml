@@ -169,6 +169,23 @@ groups:
           summary: Some shards of zone {{ $labels.zone }} have no owner
           runbook_url: docs/runbooks/shards-unavailable.md
 
+      # A shard may be stalled on a core in another region, so `region` is replaced by its home.
+      - alert: HearthWritesStalled
+        expr: sum by (region) (label_replace(hearth_shards_stalled, "region", "$1", "home", "(.+)")) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Writes have stalled in conversations homed in {{ $labels.region }}
+          runbook_url: docs/runbooks/writes-stalled.md
+
+      - alert: HearthWritesStalled
+        expr: hearth_stepped_down > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Core {{ $labels.instance }} in {{ $labels.region }} cannot commit and has stepped down
+          runbook_url: docs/runbooks/writes-stalled.md
+
       - alert: HearthMetricsAbsent
         expr: absent(hearth_ready)
         for: 5m

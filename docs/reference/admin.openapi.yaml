@@ -89,6 +89,7 @@ paths:
                       properties:
                         shard: { type: string }
                         stage: { type: string, x-extensible-enum: [starting, elsewhere, claiming, serving, handing-over] }
+                        stalled: { type: string, description: "What writes to the shard are waiting for, and for how long. Omitted unless that is at least two seconds." }
                         owner: { type: [string, "null"], description: The shard's owner according to this node. }
                         epoch: { type: integer, format: int64, description: "The last epoch in which this node served the shard, or 0 if it never has." }
                         committed: { type: [integer, "null"], format: int64, description: The highest acknowledged slot. }

@@ -23,7 +23,7 @@ use hashring::HashRing;
 use sha2::{Digest, Sha256};
 use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, ZoneId};
 
-use crate::world::{World, Zone};
+use crate::world::World;
 
 /// Number of virtual nodes per core on its region's hash ring. More points spread the shards more
 /// evenly but make the ring slower to build.
@@ -122,15 +122,15 @@ pub fn request_target(world: &World, shard: &ShardId, live: &LiveNodes) -> Optio
     owner_in(&home_and_others(world, shard), shard, live)
 }
 
-/// Returns the core of `region` that follows a shard served in another region and relays its feed
-/// to the local edges. This is the region's first live core in ring order.
+/// Returns the core of `region` that relays the feed of a shard served in another region to the
+/// local edges. This is the region's first live core in ring order.
 #[must_use]
 pub fn follower(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<NodeId> {
     voter(shard, region, live).filter(|core| live.contains(core))
 }
 
-/// Returns the core of `region` that votes for the shard. This is the [`follower`], or a draining
-/// core if the region has no other.
+/// Returns the core of `region` that votes for the shard, follows its log and serves reads from the
+/// region's replica. This is the [`follower`], or a draining core if the region has no other.
 #[must_use]
 pub fn voter(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&[region], shard, live)
@@ -146,10 +146,18 @@ fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<Nod
 /// would let only one win each time, but they would keep taking the shard from each other.
 #[must_use]
 pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) -> bool {
-    let Some(zone) = world.zone(shard.zone) else { return false };
     owner(world, shard, live).as_ref() == Some(me)
-        && (me.region == world.serving_home(shard)
-            || regions_with_cores(zone, me, live) >= zone.majority())
+        && (me.region == world.serving_home(shard) || sees_majority(world, shard.zone, live))
+}
+
+/// Returns whether a majority of the zone's active regions has a core in the view. Draining cores
+/// count, because they show that the viewer is not partitioned from them.
+#[must_use]
+pub fn sees_majority(world: &World, zone: ZoneId, live: &LiveNodes) -> bool {
+    let seen: BTreeSet<RegionId> = live.cores().chain(&live.draining).map(|it| it.region).collect();
+    world.zone(zone).is_some_and(|zone| {
+        zone.active_regions().filter(|region| seen.contains(region)).count() >= zone.majority()
+    })
 }
 
 /// Returns whether `me` sees enough of a zone to conclude that an unreachable owner has failed. It
@@ -245,14 +253,6 @@ impl Owners {
     pub fn get(&self, shard: &ShardId) -> Option<&NodeId> {
         self.0.get(shard)
     }
-}
-
-/// Counts the zone's active regions in which `me` sees a core. Draining cores count only if `me`
-/// is one of them.
-fn regions_with_cores(zone: &Zone, me: &NodeId, live: &LiveNodes) -> usize {
-    let draining = live.draining.iter().filter(|_| live.draining.contains(me));
-    let seen: BTreeSet<RegionId> = live.cores().chain(draining).map(|core| core.region).collect();
-    zone.active_regions().filter(|region| seen.contains(region)).count()
 }
 
 /// One hash ring per region.

@@ -64,7 +64,7 @@ fn handover(
     // A failover waits for the home's timed leases, so even a draining core must release the shard.
     let is_failover =
         shard.durability == Durability::Region && peer.region != intake.mesh.node().region;
-    if *intake.draining.borrow() && !is_failover {
+    if !intake.mesh.membership().borrow().is_serving(intake.mesh.node()) && !is_failover {
         return Err(Refusal::new(ErrorCode::Draining, "this core is draining"));
     }
     let handoff = intake.handoffs.get(&shard).ok_or_else(refused)?;

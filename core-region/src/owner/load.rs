@@ -22,6 +22,7 @@ use super::dedupe_lookup::LookupResult;
 use super::dedupe_preload::Preloaded;
 use super::early_reads::{EarlyReads, ProjectedTail};
 use super::relocation::{Announcement, HOLD_TIMEOUT, Hold, PendingOffer};
+use super::watchdog::Counts;
 use crate::input::{Holder, Turns};
 use consumer::retry::retry_forever;
 
@@ -114,12 +115,13 @@ pub(super) struct Loader {
     /// One permit per conversation that is being loaded.
     permits: Turns,
     in_flight: FuturesUnordered<Fetch>,
+    finished: u64,
 }
 
 impl Loader {
     pub(super) fn new(store: Arc<dyn Store>, shard: ShardId, concurrency: usize) -> Self {
         let (starts, permits) = (Starts::default(), Turns::new(concurrency));
-        Self { store, shard, starts, permits, in_flight: FuturesUnordered::new() }
+        Self { store, shard, starts, permits, in_flight: FuturesUnordered::new(), finished: 0 }
     }
 
     /// Sets the shard's term starts. A single-region shard needs them before its first load.
@@ -129,7 +131,14 @@ impl Loader {
 
     /// Returns the next completed read, or `None` if no read is in progress. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<Fetched> {
-        self.in_flight.next().await
+        self.in_flight.next().await.inspect(|_| self.finished += 1)
+    }
+
+    /// Returns counts by which the reads have stalled only if none of them finishes. One read may
+    /// take long, for example from cold history.
+    pub(super) fn counts(&self) -> Counts {
+        let finished = self.finished;
+        Counts { started: finished + u64::from(!self.in_flight.is_empty()), finished }
     }
 
     pub(super) fn push(&self, fetch: Option<Fetch>) {

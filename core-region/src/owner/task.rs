@@ -31,6 +31,7 @@ use super::requests::Requests;
 use super::shedding::Shedding;
 use super::trimmer::Trimmer;
 use super::warmup::Inherited;
+use super::watchdog::{Activity, Watchdog};
 use super::{OwnerOptions, ShutdownNotice, TermEnd, Warmup};
 use crate::feed::replay;
 use crate::heads::announcer::TermAnnouncer;
@@ -52,6 +53,7 @@ pub(crate) struct OwnerTask {
     held_reads: HeldReads,
     depths: Depths,
     shedding: Shedding,
+    watchdog: Watchdog,
     requests: Requests,
     dispatch: Dispatch,
     replayed: mpsc::Receiver<replay::Done>,
@@ -109,6 +111,7 @@ impl OwnerTask {
             held_reads: HeldReads::default(),
             depths: Depths::new(&limits),
             shedding: Shedding::new(shard),
+            watchdog: Watchdog::default(),
             requests,
             dispatch,
             replayed,
@@ -209,7 +212,13 @@ impl OwnerTask {
 
     fn on_tick(&mut self) {
         self.pipeline.read_fence_when_idle();
-        if self.pipeline.check_stalled() {
+        let activity = Activity {
+            loads: self.dispatch.loader.counts(),
+            projections: self.committed.projections(),
+            ..self.pipeline.activity()
+        };
+        self.progress.set_stall(self.watchdog.tick(activity, self.limits.idle_fence_every));
+        if self.watchdog.has_stalled_frame() {
             self.held_reads.give_up().into_iter().for_each(|input| self.route(input));
         }
         if self.requests.waiting() >= self.limits.gated_per_shard {

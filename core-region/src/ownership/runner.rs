@@ -21,7 +21,7 @@ use super::turns::Turns;
 use super::{DesiredOwner, OwnershipOptions, fast_claim, fence_mode, handover, isolation};
 use crate::owner::Warmup;
 use crate::shard_table::ShardState;
-use crate::status::Progress;
+use crate::status::{Progress, Stall, StallCause};
 
 /// How long a live owner has to hand over the shard before it is taken by force.
 const RELEASE_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -121,6 +121,7 @@ impl Runner {
                 continue;
             }
             self.state.send_replace(ShardState::Claiming);
+            let mut watchdog = std::pin::pin!(report_stalled_claim(self.progress.clone()));
             let claim = tokio::select! {
                 () = stopping.cancelled() => return self.set_not_owner(None),
                 claim = async {
@@ -129,15 +130,18 @@ impl Runner {
                 } => claim,
                 () = wait_until_undesired(&mut self.desired_owner, self.handoff_until) => {
                     tracing::debug!("the desired owner has changed, abandoning the claim");
+                    self.progress.set_stall(None);
                     continue;
                 }
                 never = Self::request_release(&self.shared, self.shard) => match never {},
+                never = &mut watchdog => match never {},
             };
             // If the desired owner changes from here on, the shard is handed over after the claim.
             let claimed = match claim {
                 Ok(claim) => tokio::select! {
                     claimed = stopping.run_until_cancelled(Box::pin(self.acquire(claim))) => claimed,
                     never = Self::request_release(&self.shared, self.shard) => match never {},
+                    never = &mut watchdog => match never {},
                 },
                 Err(error) => Some(Err(error)),
             };
@@ -208,6 +212,7 @@ impl Runner {
     }
 
     fn set_not_owner(&self, owner: Option<NodeId>) {
+        self.progress.set_stall(None);
         self.state.send_replace(ShardState::Elsewhere { owner });
     }
 
@@ -323,6 +328,18 @@ impl Runner {
                 None
             }
         }
+    }
+}
+
+/// Reports a claim as stalled once it has taken two seconds.
+async fn report_stalled_claim(progress: Arc<Progress>) -> Infallible {
+    const PERIOD: Duration = Duration::from_secs(1);
+    let mut duration = Duration::ZERO;
+    loop {
+        tokio::time::sleep(PERIOD).await;
+        duration += PERIOD;
+        progress
+            .set_stall((duration > PERIOD).then_some(Stall { cause: StallCause::Claim, duration }));
     }
 }
 

@@ -266,8 +266,7 @@ impl Failover {
         let shards = self.shards(region)?;
         let mut membership = self.mesh.membership();
         let active = membership.wait_for(|view| {
-            let nodes = view.nodes.iter().map(|(node, state)| (node, state.draining));
-            LiveNodes::from_view(nodes).in_region(region).next().is_some()
+            LiveNodes::from_view(view.draining_flags()).in_region(region).next().is_some()
         });
         if tokio::time::timeout(RETURN_TIMEOUT, active).await.is_err() {
             return Err(FailoverError::NoLiveCore { region });

@@ -212,11 +212,7 @@ async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
 impl FollowerContext {
     /// Returns the shards that this core should follow, according to its view of the membership.
     fn assigned_shards(&self) -> BTreeSet<ShardId> {
-        let live = {
-            let membership = self.mesh.membership();
-            let view = membership.borrow();
-            LiveNodes::new(view.nodes.keys().cloned())
-        };
+        let live = LiveNodes::from_view(self.mesh.membership().borrow().draining_flags());
         let local_region = self.node.region;
         let shards = self.world.all_shards().into_iter();
         let assigned = shards.filter(|shard| {
@@ -224,7 +220,7 @@ impl FollowerContext {
                 && self.world.zone(shard.zone).is_some_and(|zone| {
                     zone.regions.len() > 1 && zone.regions.contains(&local_region)
                 })
-                && placement::follower(shard, local_region, &live).as_ref() == Some(&self.node)
+                && placement::voter(shard, local_region, &live).as_ref() == Some(&self.node)
         });
         assigned.collect()
     }

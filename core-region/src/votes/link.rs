@@ -190,7 +190,6 @@ async fn read(mut receiver: Receiver, unanswered: &Unanswered, backoff: &mut Bac
 
 /// Returns the shard's voter in a region.
 fn voter(membership: &Membership, shard: ShardId, region: RegionId) -> Option<NodeId> {
-    let nodes = membership.nodes.iter().filter(|(node, _)| node.region == region);
-    let live = LiveNodes::from_view(nodes.map(|(node, state)| (node, state.draining)));
-    placement::voter(&shard, region, &live)
+    let nodes = membership.draining_flags().filter(|(node, _)| node.region == region);
+    placement::voter(&shard, region, &LiveNodes::from_view(nodes))
 }

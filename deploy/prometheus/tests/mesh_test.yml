@@ -141,6 +141,29 @@ tests:
               summary: Some shards of zone global have no owner
               runbook_url: docs/runbooks/shards-unavailable.md
 
+  - name: stalled writes name their home, and a core that has stepped down names itself
+    interval: 1m
+    input_series:
+      - series: hearth_shards_stalled{home="eu", region="us", instance="us-1"}
+        values: 0x4 2x10
+      - series: hearth_shards_stalled{home="us", region="us", instance="us-1"}
+        values: 0x15
+      - series: hearth_stepped_down{region="eu", instance="eu-1"}
+        values: 0x4 1x10
+    alert_rule_test:
+      - {alertname: HearthWritesStalled, eval_time: 5m, exp_alerts: []}
+      - alertname: HearthWritesStalled
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: eu}
+            exp_annotations:
+              summary: Writes have stalled in conversations homed in eu
+              runbook_url: docs/runbooks/writes-stalled.md
+          - exp_labels: {severity: warning, region: eu, instance: eu-1}
+            exp_annotations:
+              summary: Core eu-1 in eu cannot commit and has stepped down
+              runbook_url: docs/runbooks/writes-stalled.md
+
   - name: the loss of all metrics pages
     interval: 1m
     input_series:

@@ -23,11 +23,11 @@ impl<F: Feed> Route<F> {
             return None;
         }
         let members = self.env.mesh.membership().borrow().clone();
-        let live = LiveNodes::new(members.nodes.keys().cloned());
+        let live = LiveNodes::from_view(members.draining_flags());
         let regions = &self.env.world.zone(shard.zone)?.regions;
         let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);
         let replica =
-            nearest.into_iter().find_map(|region| placement::follower(&shard, region, &live))?;
+            nearest.into_iter().find_map(|region| placement::voter(&shard, region, &live))?;
         let is_owner_local = (shard.durability == Durability::Region || regions.len() == 1)
             && self.is_served_in(conversation, replica.region);
         (!is_owner_local).then_some(replica)
@@ -38,12 +38,12 @@ impl<F: Feed> Route<F> {
     pub(crate) fn all_replicas(&self, shard: &ShardId) -> Vec<NodeId> {
         let zone = self.env.world.zone(shard.zone).filter(|zone| zone.regions.len() > 1);
         let members = self.env.mesh.membership().borrow().clone();
-        let live = LiveNodes::new(members.nodes.keys().cloned());
+        let live = LiveNodes::from_view(members.draining_flags());
         let regions = zone.iter().flat_map(|zone| zone.regions.iter());
         let mut silent = self.env.mesh.links();
         silent.retain(|link| link.rtt.is_some() && !link.up);
         regions
-            .filter_map(|region| placement::follower(shard, *region, &live))
+            .filter_map(|region| placement::voter(shard, *region, &live))
             .filter(|core| silent.iter().all(|link| link.peer != *core))
             .collect()
     }

@@ -153,6 +153,7 @@ async fn losing_store_datacenters_fires_the_store_and_send_alerts() {
     servers[2].pause();
     let one_lost = [
         "HearthStoreUnavailable ap-south page",
+        "HearthWritesStalled ap-south page",
         "HearthStoreRedundancyLost global ticket",
         "HearthReplicationLagging ap-south ticket",
     ];

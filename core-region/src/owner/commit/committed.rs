@@ -8,6 +8,7 @@ use conversation::log::LogFrame;
 use tokio::sync::watch;
 use wire::Slot;
 
+use crate::owner::watchdog::Counts;
 use crate::projector::Projector;
 use consumer::log_tail::Publisher;
 
@@ -41,6 +42,13 @@ impl Committed {
     /// [`Self::take_projected`].
     pub(in crate::owner) fn changes_unprojected(&self) -> usize {
         self.changes_unprojected
+    }
+
+    /// Returns the slots before which frames are committed and projected.
+    pub(in crate::owner) fn projections(&self) -> Counts {
+        let finished = self.projected.borrow().0;
+        let started = self.unprojected.back().map_or(finished, |frame| frame.slot.next().0);
+        Counts { started, finished }
     }
 
     /// Resolves when the projection advances. Cancel safe.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use conversation::log::{LogFrame, LogRow};
 use conversation::shard::owner::{Appended, FenceRead, Stopped};
+use conversation::shard::renewal::LeaseGrant;
 use conversation::shard::{Owner, Term, Votes};
 use futures_util::stream::FuturesUnordered;
 use store::{Store, StoreError};
@@ -21,6 +22,7 @@ use wire::{Epoch, ErrorCode, ShardId, Slot};
 use crate::clock;
 use crate::lease_renewal::TimedLease;
 use crate::limits::Limits;
+use crate::owner::watchdog::{Activity, Counts};
 use crate::votes::{Traces, VoteCollector};
 
 /// Initial backoff before retrying an append or a fence read whose outcome is unknown. It doubles
@@ -34,8 +36,6 @@ const TARGET_IN_FLIGHT: f64 = 4.0;
 const PACING_DELAY_MAX: Duration = Duration::from_millis(10);
 /// Weight of the newest sample in the moving average of the commit latency.
 const LATENCY_EWMA_WEIGHT: f64 = 0.2;
-/// Commits have stalled if this many consecutive checks find the same frame in flight.
-const STALL_CHECKS: u32 = 3;
 
 /// Retry delay suggested to clients while the store rejects writes. The store checks once per
 /// second whether it can accept writes again.
@@ -92,8 +92,8 @@ pub(in crate::owner) struct Pipeline {
     /// Fence reads in progress.
     pub(in crate::owner) fence_reads: FuturesUnordered<Operation<FenceResult>>,
     last_launch: Option<Instant>,
-    /// The first slot in flight at the last check for a stall, and the number of checks that found it.
-    stall: (Slot, u32),
+    /// The number of fence reads that have succeeded.
+    fence_successes: u64,
     /// The number of consecutive failed fence reads.
     fence_failures: u32,
     /// Moving average of the commit latency, in seconds.
@@ -131,7 +131,7 @@ impl Pipeline {
             appends: FuturesUnordered::new(),
             fence_reads: FuturesUnordered::new(),
             last_launch: None,
-            stall: (term.start, 0),
+            fence_successes: 0,
             fence_failures: 0,
             commit_seconds: 0.0,
             metrics: PipelineMetrics {
@@ -224,15 +224,22 @@ impl Pipeline {
         self.collector.is_some()
     }
 
-    /// Returns whether commits have stalled. Call it about once per second.
-    pub(in crate::owner) fn check_stalled(&mut self) -> bool {
-        let first = self.owner.committed().slot;
-        let earlier = if self.stall.0 == first { self.stall.1 } else { 0 };
-        self.stall = (first, earlier.saturating_add((self.owner.in_flight() > 0).into()));
-        if self.stall.1 == STALL_CHECKS && !self.ballots.is_empty() {
-            tracing::warn!(slot = first.0, "too few regions have voted, commits are waiting");
+    /// Returns the progress of commits and fence reads. The caller adds the other kinds of work.
+    pub(in crate::owner) fn activity(&self) -> Activity {
+        let (launched, committed) = (self.owner.next_slot().0, self.owner.committed().slot.0);
+        // A commit includes a check of the term, and ends the idle reads that would retry one.
+        let checked = self.fence_successes + committed;
+        let is_valid = |grant: LeaseGrant| clock::now() < grant.until;
+        let grant = self.lease.as_ref().map(|lease| lease.borrow().grant);
+        Activity {
+            commits: Counts { started: launched, finished: committed },
+            checks: Counts {
+                started: checked + u64::from(!self.fence_reads.is_empty()),
+                finished: checked,
+            },
+            is_lease_expired: grant.is_some_and(|grant| !grant.is_some_and(is_valid)),
+            ..Activity::default()
         }
-        self.stall.1 >= STALL_CHECKS
     }
 
     /// Starts confirming the term for the answers decided so far, of which there are `decided`.
@@ -275,6 +282,7 @@ impl Pipeline {
         let fence = match result.fence {
             Ok(fence) => {
                 self.fence_failures = 0;
+                self.fence_successes += 1;
                 Some(fence)
             }
             Err(error) => {

@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, FutureExt};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 use wire::stream::StreamEnd;
-use wire::{Epoch, NodeId, Position, Slot};
+use wire::{Epoch, NodeId, Position, ShardId, Slot};
 
 use super::Runner;
 use crate::input::Input;
@@ -28,11 +28,16 @@ const SUCCESSOR_SETTLE: Duration = Duration::from_millis(100);
 /// Like [`SUCCESSOR_SETTLE`], but while this core is draining. Other cores in its region may be
 /// about to announce that they are draining too.
 const SUCCESSOR_SETTLE_DRAINING: Duration = Duration::from_millis(700);
+/// Like [`SUCCESSOR_SETTLE`], but after this core has stepped down. Cores with the same trouble
+/// detect it up to a second apart, and then none of them should lose its terms.
+const SUCCESSOR_SETTLE_STEPPED_DOWN: Duration = Duration::from_millis(1_500);
 /// A term that lasts this long resets the backoff. Two cores that keep taking a shard from each
 /// other have shorter terms.
 const TERM_STABLE_AFTER: Duration = Duration::from_secs(10);
 /// Time allowed for a draining term to commit its changes, and then again to project them.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same after this core has stepped down, because those writes will probably hang.
+const DRAIN_TIMEOUT_STEPPED_DOWN: Duration = Duration::from_millis(500);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a read of the lease that only helps peers find the new owner faster.
 const OWNER_HINT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -59,7 +64,7 @@ impl Runner {
         let salvager = self.salvager(&term, handle.inputs.clone());
         self.state.send_replace(ShardState::Serving(handle));
         let (reason_tx, mut reason) = watch::channel(StopReason::Stopping);
-        let mesh = self.shared.mesh.clone();
+        let (mesh, stepped_down) = (self.shared.mesh.clone(), self.shared.stepped_down.clone());
         let drain = async {
             let reason = self.wait_for_stop().await;
             self.turns.wait().await;
@@ -73,7 +78,7 @@ impl Runner {
         let mut is_superseded = false;
         let ended = tokio::select! {
             ended = AssertUnwindSafe(serving.run(mesh.timings(), drain)).catch_unwind() => ended.ok(),
-            () = reason.changed().then(|_| tokio::time::sleep(DRAIN_TIMEOUT)) => None,
+            () = reason.changed().then(|_| drain_deadline(stepped_down)) => None,
             false = rest => { is_superseded = true; None }
             never = salvager.run(term.forks.clone()).then(|()| pending()) => never,
         };
@@ -94,6 +99,8 @@ impl Runner {
             None => {
                 if is_superseded {
                     tracing::info!(epoch = term.epoch.0, "another core interrupted the takeover");
+                } else if self.shared.stepped_down.borrow().is_some() {
+                    tracing::warn!(epoch = term.epoch.0, "abandoned the term after stepping down");
                 } else {
                     tracing::error!(epoch = term.epoch.0, "term ended abnormally");
                 }
@@ -106,8 +113,13 @@ impl Runner {
     async fn wait_for_stop(&mut self) -> StopReason {
         let Self { shared, desired_owner, handoff_until, draining, .. } = self;
         let stopping = shared.tasks.stopping();
+        let settle_time = || match (*shared.stepped_down.borrow(), *draining.borrow()) {
+            (Some(_), _) => SUCCESSOR_SETTLE_STEPPED_DOWN,
+            (None, true) => SUCCESSOR_SETTLE_DRAINING,
+            (None, false) => SUCCESSOR_SETTLE,
+        };
         tokio::select! {
-            successor = wait_for_successor(desired_owner, *handoff_until, draining) => {
+            successor = wait_for_successor(desired_owner, *handoff_until, settle_time) => {
                 StopReason::Successor(successor)
             }
             () = stopping.cancelled() => StopReason::Stopping,
@@ -121,9 +133,13 @@ impl Runner {
         (end, flush): (Option<Slot>, BoxFuture<'static, ()>),
         notice: ShutdownNotice,
     ) {
-        let flush = timeout(DRAIN_TIMEOUT, flush).map(|flushed| {
-            flushed.inspect_err(|_| tracing::error!("timed out projecting the last frames")).is_ok()
-        });
+        let deadline = drain_deadline(self.shared.stepped_down.clone());
+        let flush = async {
+            tokio::select! {
+                () = flush => true,
+                () = deadline => { tracing::error!("timed out projecting the last frames"); false }
+            }
+        };
         if let (AckBy::Votes(_), StopReason::Successor(successor)) = (term.ack_by, &reason) {
             // The successor projects the tail during its first round trip, so it need not wait (H1).
             let committed = end.map(|slot| Position { epoch: term.epoch, slot });
@@ -239,12 +255,21 @@ impl Runner {
     }
 }
 
+/// Resolves when a term that is ending has used up the time for one step.
+async fn drain_deadline(mut stepped_down: watch::Receiver<Option<ShardId>>) {
+    let has_stepped_down = stepped_down.wait_for(Option::is_some).map(|it| it.is_ok());
+    tokio::select! {
+        () = tokio::time::sleep(DRAIN_TIMEOUT) => {}
+        true = has_stepped_down => tokio::time::sleep(DRAIN_TIMEOUT_STEPPED_DOWN).await,
+    }
+}
+
 /// Resolves when the grace period after a handover has ended and another core has been the desired
 /// owner for a while.
 async fn wait_for_successor(
     desired_owner: &mut watch::Receiver<DesiredOwner>,
     handoff_until: Option<Instant>,
-    draining: &watch::Receiver<bool>,
+    settle_time: impl Fn() -> Duration,
 ) -> NodeId {
     if let Some(until) = handoff_until {
         // The grace period ends early only if this core becomes the desired owner.
@@ -259,9 +284,7 @@ async fn wait_for_successor(
         };
         let other =
             |desired_owner: &DesiredOwner| *desired_owner != DesiredOwner::Other(successor.clone());
-        let settle_time =
-            if *draining.borrow() { SUCCESSOR_SETTLE_DRAINING } else { SUCCESSOR_SETTLE };
-        if timeout(settle_time, desired_owner.wait_for(other)).await.is_err() {
+        if timeout(settle_time(), desired_owner.wait_for(other)).await.is_err() {
             return successor;
         }
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use control_api::ShardStatus;
-use core_region::{Core, CoreOptions, InboxNotifier};
+use core_region::{Core, CoreOptions, CoreStatus, InboxNotifier, Stall};
 use edge::{Edge, EdgeContext, EdgeOptions, EdgeUrls, MqttAddress, MqttListener};
 use mesh::{Mesh, MeshOptions};
 use service::{ServiceContext, Worker};
@@ -22,7 +22,7 @@ use store::Store;
 use tokio::runtime::Handle;
 use topology::World;
 pub(crate) use verifier::{fetch, verifier};
-use wire::{NodeId, NodeRole};
+use wire::{NodeId, NodeRole, ShardId};
 
 use crate::services::Services;
 
@@ -191,6 +191,11 @@ impl Node {
         self.services.as_ref().is_some_and(|services| services.is_restoring.load(Ordering::Relaxed))
     }
 
+    /// Returns whether the node is a core that has given up its shards because it cannot commit.
+    pub(crate) fn has_stepped_down(&self) -> bool {
+        matches!(&self.component, Component::Core(core) if core.status().stepped_down.is_some())
+    }
+
     /// Returns the number of open sessions, or `None` if the node is not an edge.
     pub(crate) fn sessions(&self) -> Option<u64> {
         match &self.component {
@@ -252,6 +257,7 @@ impl Node {
                 let status = core.status();
                 panicked.extend(&status.panicked);
                 problems.extend(self.damaged_shards());
+                problems.extend(stall_problems(&status));
                 if !status.is_settled() {
                     problems.push("shards are being claimed".to_owned());
                 }
@@ -268,6 +274,28 @@ impl Node {
         problems.extend(panicked.into_iter().map(panic_problem));
         problems
     }
+}
+
+/// Returns the shards whose writes have stalled for long enough to be reported.
+pub(crate) fn stalled_shards(status: &CoreStatus) -> impl Iterator<Item = (ShardId, Stall)> {
+    // The duration lags by up to two seconds, so every stall of ten seconds is reported.
+    const REPORTED_AFTER: Duration = Duration::from_secs(8);
+    let stalls = status.shards.iter().filter_map(|it| Some((it.shard, it.stall?)));
+    stalls.filter(|(_, stall)| stall.duration >= REPORTED_AFTER)
+}
+
+/// Returns the `/readyz` reasons of a core that has stepped down or whose writes have stalled.
+fn stall_problems(status: &CoreStatus) -> impl Iterator<Item = String> {
+    let stepped_down = status.stepped_down.map(|shard| {
+        format!("writes to shard {shard} stalled, so this core has stepped down until they succeed")
+    });
+    let longest = stalled_shards(status).max_by_key(|(_, stall)| stall.duration);
+    let stalled = longest.map(|(shard, stall)| {
+        let count = stalled_shards(status).count();
+        format!("writes have stalled on {count} of this core's shards: {shard} is {stall}")
+    });
+    let problems = stepped_down.into_iter().chain(stalled);
+    problems.map(|problem| format!("{problem}; see docs/runbooks/writes-stalled.md"))
 }
 
 /// Returns the `/readyz` reason for a task that has panicked.

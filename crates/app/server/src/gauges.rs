@@ -10,7 +10,7 @@ use topology::placement::FailedOver;
 use topology::world::{Region, RegionState, Zone};
 use wire::{Durability, NodeId, NodeRole};
 
-use crate::assembly::{Component, Node};
+use crate::assembly::{Component, Node, stalled_shards};
 
 /// Registers the series of a process that runs `nodes`. Must be called before they start.
 pub(crate) fn declare(world: &World, nodes: &[NodeId]) {
@@ -108,6 +108,21 @@ pub(crate) fn set_shards(world: &World, zone: &Zone, nodes: &[Node]) {
     metrics::gauge!("hearth_shards_served", "zone" => zone.name.clone()).set(served);
     metrics::gauge!("hearth_shards_claiming", "zone" => zone.name.clone()).set(claiming);
     metrics::gauge!("hearth_shards_configured", "zone" => zone.name.clone()).set(configured as f64);
+}
+
+/// Counts the stalled shards of each home region, and the cores that have stepped down.
+pub(crate) fn set_stalls(world: &World, nodes: &[Node]) {
+    let mut homes = Vec::new();
+    for node in nodes {
+        let Component::Core(core) = &node.component else { continue };
+        homes.extend(stalled_shards(&core.status()).map(|(shard, _)| world.serving_home(&shard)));
+    }
+    for region in &world.regions {
+        let stalled = homes.iter().filter(|home| **home == region.id).count();
+        metrics::gauge!("hearth_shards_stalled", "home" => region.name.clone()).set(stalled as f64);
+    }
+    let stepped_down = nodes.iter().filter(|node| node.has_stepped_down()).count();
+    metrics::gauge!("hearth_stepped_down").set(stepped_down as f64);
 }
 
 pub(crate) fn set_tasks(nodes: &[Node]) {

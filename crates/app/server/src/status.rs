@@ -73,6 +73,9 @@ struct Shard {
     shard: String,
     /// `starting`, `elsewhere`, `claiming`, `serving` or `handing-over`.
     stage: &'static str,
+    /// What writes are waiting for, if that takes unusually long.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stalled: Option<String>,
     /// The current owner, as far as this core knows.
     owner: Option<String>,
     /// The last epoch in which this core served the shard, or 0 if it never has.
@@ -118,6 +121,8 @@ impl Status {
         node: Option<&Node>,
         (state, Readiness { ready, reasons }): (State, Readiness),
     ) -> Self {
+        let has_stepped_down = state == State::Serving && node.is_some_and(Node::has_stepped_down);
+        let state = if has_stepped_down { State::Draining } else { state };
         Self {
             node: world.name_of(id),
             id: id.to_string(),
@@ -176,6 +181,7 @@ fn shards(world: &World, node: &Node) -> Option<Vec<Shard>> {
     let shards = core.status().shards.into_iter().map(|shard| Shard {
         shard: shard.shard.to_string(),
         stage: stage(shard.stage),
+        stalled: shard.stall.as_ref().map(ToString::to_string),
         owner: shard.owner.as_ref().map(|owner| world.name_of(owner)),
         epoch: shard.epoch,
         committed: shard.committed.checked_sub(1),

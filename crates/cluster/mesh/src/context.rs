@@ -42,6 +42,19 @@ pub(crate) const RELAYED_MAX: usize = 1024;
 /// An incoming channel with its peer and purpose.
 pub(crate) type Arrival = (NodeId, Purpose, Channel);
 
+/// The reasons for which this node announces that it is draining.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Draining {
+    pub(crate) is_requested: bool,
+    pub(crate) has_stepped_down: bool,
+}
+
+impl Draining {
+    pub(crate) fn is_announced(self) -> bool {
+        self.is_requested || self.has_stepped_down
+    }
+}
+
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
@@ -67,7 +80,7 @@ pub(crate) struct NodeContext {
     pub(crate) net: Arc<dyn net::Net>,
     pub(crate) peers: Arc<PeerTable>,
     pub(crate) gossip: GossipHandle,
-    pub(crate) draining: watch::Sender<bool>,
+    pub(crate) draining: watch::Sender<Draining>,
     pub(crate) membership: watch::Receiver<Arc<Membership>>,
     pub(crate) arrivals: mpsc::Sender<Arrival>,
     /// A separate queue, so that console requests cannot crowd out message traffic.

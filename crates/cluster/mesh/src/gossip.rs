@@ -10,6 +10,10 @@
 //! the node is suspected without a probe. It then has a short grace period to recover.
 //! While all links are active, a probe would reveal nothing, so the pools probe only rarely.
 //!
+//! A node that is cut off declares all others dead, and only a direct link lets them refute that.
+//! When the links return one by one, it would act on those stale verdicts. A node therefore counts
+//! as alive while a connected core reports a link to it, unless it has left on purpose.
+//!
 //! SWIM trusts every sender, but a certificate can be stolen, so `filter` decides which updates to
 //! accept.
 //!
@@ -48,6 +52,8 @@ pub(crate) struct Gossip {
     pools: [Pool; 2],
     /// Whether every peer and member had an active link at the last check.
     is_fully_linked: bool,
+    /// For each pool, the members that it has declared dead but that another core is linked to.
+    vouched: [Vec<Member>; 2],
     membership: watch::Sender<Arc<Membership>>,
 }
 
@@ -62,13 +68,14 @@ impl Gossip {
             addr: ctx.addr,
             incarnation: ctx.incarnation,
             change: 0,
-            draining: *ctx.draining.borrow(),
+            draining: ctx.draining.borrow().is_announced(),
         };
         let region =
             Pool::new(Scope::Region(ctx.node.region), me.clone(), &ctx.timings.region, seed);
         let wide = Pool::new(Scope::Wide, me, &ctx.timings.wide, seed.wrapping_add(1));
         let pools = [region, wide].map(|pool| pool.aligned_with(ctx.timings.origin));
-        let mut gossip = Self { ctx, pools, is_fully_linked: false, membership };
+        let mut gossip =
+            Self { ctx, pools, is_fully_linked: false, vouched: Default::default(), membership };
         gossip.publish();
         gossip
     }
@@ -110,7 +117,7 @@ impl Gossip {
                     if changed.is_err() {
                         return;
                     }
-                    let draining = *draining.borrow_and_update();
+                    let draining = draining.borrow_and_update().is_announced();
                     self.pools.iter_mut().for_each(|pool| pool.set_draining(draining));
                 }
             }
@@ -171,6 +178,8 @@ impl Gossip {
     }
 
     fn leave(&mut self) {
+        // Peers tell a departure from a stale verdict by this flag.
+        self.pools.iter_mut().for_each(|pool| pool.set_draining(true));
         self.pools.iter_mut().for_each(Pool::leave);
         self.send_outgoing();
     }
@@ -221,9 +230,11 @@ impl Gossip {
     /// then sent a join request for the other pool.
     fn publish(&mut self) {
         let changed = self.pools.each_mut().map(Pool::take_changed);
-        if !changed.contains(&true) {
+        let vouched = self.pools.each_ref().map(|pool| self.vouched_in(pool));
+        if !changed.contains(&true) && vouched == self.vouched {
             return;
         }
+        self.vouched = vouched;
         for member in self.pools.iter().flat_map(Pool::members) {
             dial::add_learned(&self.ctx, &member.node, member.incarnation, member.addr);
         }
@@ -238,9 +249,20 @@ impl Gossip {
         });
     }
 
+    /// The fail point is for the simulator's mutation tests and has no effect in other builds.
+    fn vouched_in(&self, pool: &Pool) -> Vec<Member> {
+        fail::fail_point!("returning-region-claims", |_| Vec::new());
+        let is_vouched = |member: &&Member| {
+            !member.draining
+                && self.ctx.peers.is_linked_to_a_core(&member.node)
+                && self.ctx.admission().allows(&member.node)
+        };
+        pool.dead_members().filter(is_vouched).cloned().collect()
+    }
+
     fn view(&self) -> Membership {
-        let [region, wide] = &self.pools;
-        Membership::from_pools(wide.me(), region.members(), wide.members())
+        let [region, wide] = [0, 1].map(|n| self.pools[n].members().chain(&self.vouched[n]));
+        Membership::from_pools(self.pools[1].me(), region, wide)
     }
 }
 

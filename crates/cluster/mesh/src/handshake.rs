@@ -94,7 +94,7 @@ pub(crate) fn hello(ctx: &NodeContext, connection: u64, lost: Option<u64>) -> He
     Hello {
         node: ctx.node.clone(),
         features: ctx.features.clone(),
-        draining: *ctx.draining.borrow(),
+        draining: ctx.draining.borrow().is_announced(),
         incarnation: ctx.incarnation,
         addr: ctx.addr,
         connection,

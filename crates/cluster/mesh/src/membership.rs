@@ -17,7 +17,7 @@ pub struct Membership {
 /// The gossiped state of a live node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
-    /// Whether the node is about to leave and should get no new work.
+    /// Whether the node should get no new work, because it is about to leave or cannot commit.
     pub draining: bool,
     /// The node's mesh address.
     pub addr: SocketAddr,
@@ -31,6 +31,11 @@ impl Membership {
     #[must_use]
     pub fn is_alive(&self, node: &NodeId) -> bool {
         self.nodes.contains_key(node)
+    }
+
+    /// Returns each live node and whether it is draining.
+    pub fn draining_flags(&self) -> impl Iterator<Item = (&NodeId, bool)> {
+        self.nodes.iter().map(|(node, state)| (node, state.draining))
     }
 
     /// Returns whether `node` is alive and not draining.

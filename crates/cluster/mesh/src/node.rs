@@ -131,7 +131,7 @@ impl Mesh {
             endpoint,
             net,
             gossip,
-            draining: watch::Sender::new(false),
+            draining: watch::Sender::default(),
             membership,
             arrivals: arrival_tx,
             report_arrivals: report_tx,
@@ -367,7 +367,13 @@ impl Mesh {
 
     /// Announces to all nodes that this node has started or stopped draining.
     pub fn set_draining(&self, draining: bool) {
-        self.ctx().draining.send_if_modified(|now| std::mem::replace(now, draining) != draining);
+        self.ctx().draining.send_modify(|it| it.is_requested = draining);
+    }
+
+    /// Announces this node as draining because it cannot do its work, or ends that. The node drains
+    /// while either this or [`Mesh::set_draining`] says so.
+    pub fn set_stepped_down(&self, has_stepped_down: bool) {
+        self.ctx().draining.send_modify(|it| it.has_stepped_down = has_stepped_down);
     }
 
     /// Returns the names of the mesh tasks that have panicked, oldest first. If there are any, the
@@ -433,7 +439,7 @@ impl Mesh {
     pub async fn shutdown(&self, deadline: Duration) {
         let ctx = self.ctx();
         let end = Instant::now() + deadline;
-        ctx.draining.send_replace(true);
+        self.set_draining(true);
         let _ = timeout_at(end, ctx.gossip.leave()).await;
         let idle = async {
             for link in ctx.peers.links() {

@@ -154,11 +154,9 @@ impl PeerTable {
         peers.keys().filter(|node| (node.region, node.role) == (region, NodeRole::Edge)).count()
     }
 
-    /// Returns whether another core has recently reported a link to `node`.
+    /// Returns whether a core with a healthy link has recently reported its own link to `node`.
     pub(crate) fn is_linked_to_a_core(&self, node: &NodeId) -> bool {
-        self.peers.lock().iter().any(|(id, peer)| {
-            id.role == NodeRole::Core && peer.has_reported() && peer.reported.contains_key(node)
-        })
+        self.peers.lock().iter().any(|(id, peer)| id.role == NodeRole::Core && peer.reports(node))
     }
 
     /// Returns all peers with their addresses.
@@ -424,6 +422,10 @@ impl Peer {
         self.reported_at.is_some_and(|at| at.elapsed() < REPORT_AGE_MAX)
     }
 
+    fn reports(&self, node: &NodeId) -> bool {
+        self.is_healthy() && self.has_reported() && self.reported.contains_key(node)
+    }
+
     fn address(&self, attempt: u32) -> Option<SocketAddr> {
         let learned = self.learned.map(|(_, addr)| addr);
         if attempt.is_multiple_of(2) {
@@ -436,8 +438,7 @@ impl Peer {
 
 /// Returns whether a peer with a healthy link has recently reported its own link to `node`.
 fn is_reported(peers: &BTreeMap<NodeId, Peer>, node: &NodeId) -> bool {
-    let mut reporters = peers.values().filter(|peer| peer.is_healthy() && peer.has_reported());
-    reporters.any(|peer| peer.reported.contains_key(node))
+    peers.values().any(|peer| peer.reports(node))
 }
 
 /// The properties that decide between two links to the same peer. Both ends must reach the same

@@ -192,8 +192,9 @@ async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Re
     Err(unavailable())
 }
 
-/// Returns the nodes to try: those with a healthy link first, then by distance. Returns `None` if
-/// every node in these regions has announced that it does not run the service.
+/// Returns the nodes to try: those with a healthy link first, then by distance, and a draining
+/// one last in its region. Returns `None` if every node in these regions has announced that it does
+/// not run the service.
 #[must_use]
 pub fn candidates(mesh: &Mesh, regions: &[RegionId], service: &str) -> Option<Vec<NodeId>> {
     let peers = mesh.links().into_iter().map(|it| (it.peer, it.up, it.relayed_via.is_some()));
@@ -205,7 +206,8 @@ pub fn candidates(mesh: &Mesh, regions: &[RegionId], service: &str) -> Option<Ve
         }
         may_run = true;
         if is_up || is_relayed {
-            nodes.push((!is_up, distance, node));
+            let is_draining = !mesh.membership().borrow().is_serving(&node);
+            nodes.push((!is_up, distance, is_draining, node));
         }
     }
     nodes.sort();

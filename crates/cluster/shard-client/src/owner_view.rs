@@ -37,9 +37,7 @@ impl OwnerView {
     }
 
     fn compute(world: &World, membership: Arc<Membership>) -> Self {
-        let live = LiveNodes::from_view(
-            membership.nodes.iter().map(|(node, state)| (node, state.draining)),
-        );
+        let live = LiveNodes::from_view(membership.draining_flags());
         Self { owners: Owners::request_targets(world, &live), live, membership }
     }
 

@@ -32,6 +32,7 @@ impl LocalWorld {
         for zone in &world.zones {
             gauges::set_shards(world, zone, &nodes);
         }
+        gauges::set_stalls(world, &nodes);
         gauges::set_tasks(&nodes);
         gauges::set_disk(data_dir);
         self.refresh_store_metrics(scraped);

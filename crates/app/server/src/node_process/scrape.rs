@@ -58,6 +58,9 @@ impl Process {
                 gauges::set_shards(world, zone, node.cloned().as_slice());
             }
         }
+        if id.role == NodeRole::Core {
+            gauges::set_stalls(world, node.cloned().as_slice());
+        }
         let failed_over = match node.map(|node| &node.component) {
             Some(Component::Core(core)) => core.failed_over(),
             _ => FailedOver::default(),

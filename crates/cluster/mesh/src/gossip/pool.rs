@@ -124,6 +124,12 @@ impl Pool {
         self.foca.iter_members().map(foca::Member::id)
     }
 
+    /// Returns the members that have been declared dead, excluding this node's earlier identities.
+    pub(super) fn dead_members(&self) -> impl Iterator<Item = &Member> {
+        let dead = self.foca.iter_membership_state().filter(|it| it.state() == State::Down);
+        dead.map(foca::Member::id).filter(|member| member.node != self.me().node)
+    }
+
     /// Processes a datagram, without its tag, received on the link to `from`. Returns whether it
     /// declares this node dead.
     pub(super) fn receive(

@@ -1,0 +1,175 @@
+//! Makes a core that cannot commit give up its shards until it can again (rules S1 to S4 in
+//! `docs/internals/design-rules.md`).
+//!
+//! Failure detection cannot see such a core, because it still answers its peers. It therefore
+//! announces itself as draining, and placement moves its shards. If every core does that, placement
+//! is the same as if none did. This only starts takeovers, so safety does not depend on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conversation::log::LogFrame;
+use mesh::Mesh;
+use rand::Rng as _;
+use store::{Store, StoreError};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use topology::World;
+use topology::placement::{self, LiveNodes};
+use wire::limits::LOG_FRAME_BYTES;
+use wire::{Durability, Epoch, Position, ShardId};
+
+use crate::status::{Progress, Stall, StallCause};
+
+/// The core steps down when a commit has been waiting for this long.
+const COMMIT_STALL_MAX: Duration = Duration::from_secs(3);
+/// A probe that takes longer has failed. This is shorter than [`COMMIT_STALL_MAX`], so that a core
+/// whose store is uniformly slow does not return.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long probes must succeed before shards move back. Each relapse doubles it.
+const HOLD_DOWN_MIN: Duration = Duration::from_secs(3);
+const HOLD_DOWN_MAX: Duration = Duration::from_secs(300);
+/// Stepping down again within this time is a relapse.
+const RELAPSE_WINDOW: Duration = Duration::from_secs(30);
+
+/// The task that makes its core step down and return.
+pub(crate) struct StepDown {
+    pub(crate) world: Arc<World>,
+    pub(crate) mesh: Mesh,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) shards: Vec<Arc<Progress>>,
+    /// Notified whenever a shard reports a stall.
+    pub(crate) stalls: Arc<Notify>,
+    /// The shard whose stall made the core step down.
+    pub(crate) stepped_down: watch::Sender<Option<ShardId>>,
+}
+
+impl StepDown {
+    /// Runs until the core stops.
+    pub(crate) async fn run(self) {
+        let mut hold_down = HOLD_DOWN_MIN;
+        let mut returned_at: Option<Instant> = None;
+        loop {
+            self.stalls.notified().await;
+            let Some((progress, stall)) = self.find_fault().await else { continue };
+            let (node, shard) = (self.mesh.node(), progress.shard());
+            tracing::warn!(%node, %shard, %stall, "writes have stalled, stepping down");
+            let is_relapse = returned_at.is_some_and(|at| at.elapsed() < RELAPSE_WINDOW);
+            hold_down = if is_relapse { HOLD_DOWN_MAX.min(2 * hold_down) } else { HOLD_DOWN_MIN };
+            self.announce(Some(shard));
+            self.wait_for_recovery(progress, hold_down).await;
+            tracing::warn!(%node, "writes succeed again, returning to service");
+            self.announce(None);
+            returned_at = Some(Instant::now());
+        }
+    }
+
+    fn announce(&self, stalled: Option<ShardId>) {
+        self.stepped_down.send_replace(stalled);
+        self.mesh.set_stepped_down(stalled.is_some());
+    }
+
+    /// Returns a stalled shard that another core may be able to serve. A stalled commit is
+    /// sufficient. Other stalls also have causes that are the same on every core, so they count
+    /// only if a probe fails too.
+    async fn find_fault(&self) -> Option<(&Progress, Stall)> {
+        if never_steps_down() {
+            return None;
+        }
+        let (progress, stall) = self.worst_stall()?;
+        if stall.cause == StallCause::Commit {
+            return (stall.duration >= COMMIT_STALL_MAX).then_some((progress, stall));
+        }
+        if self.probe(progress.shard()).await {
+            sleep(PROBE_INTERVAL).await;
+            return None;
+        }
+        Some((progress, stall))
+    }
+
+    fn worst_stall(&self) -> Option<(&Progress, Stall)> {
+        let stalls = self.shards.iter().filter_map(|it| Some((&**it, it.stall()?)));
+        stalls
+            .filter(|(progress, _)| self.has_alternative(progress.shard()))
+            .max_by_key(|(_, stall)| (stall.cause == StallCause::Commit, stall.duration))
+    }
+
+    /// Returns whether another live core could take the shard. Whether it is draining does not
+    /// matter, or two stalled cores would keep reversing each other's decision.
+    fn has_alternative(&self, shard: ShardId) -> bool {
+        let (me, membership) = (self.mesh.node(), self.mesh.membership());
+        let live = LiveNodes::new(membership.borrow().nodes.keys().cloned());
+        match shard.durability {
+            Durability::Region => live.in_region(me.region).any(|core| core != me),
+            Durability::MultiRegion => {
+                placement::sees_majority(&self.world, shard.zone, &live)
+                    && placement::candidates(&self.world, &shard, &live).len() > 1
+            }
+        }
+    }
+
+    /// Waits until no shard is stalled and probes have succeeded for `hold_down`. One probe is
+    /// enough if the shard is still here, because then no other core could commit either.
+    async fn wait_for_recovery(&self, progress: &Progress, hold_down: Duration) {
+        let mut failed_at = Instant::now();
+        loop {
+            let next_probe = Instant::now() + PROBE_INTERVAL;
+            let is_healthy = self.probe(progress.shard()).await && self.worst_stall().is_none();
+            if !is_healthy {
+                failed_at = Instant::now();
+            } else if progress.is_serving() || failed_at.elapsed() >= hold_down {
+                return;
+            }
+            sleep_until(next_probe).await;
+        }
+    }
+
+    /// Returns whether this core can write a frame of the maximum size to the shard's log and read
+    /// it back. A small write can succeed while real ones hang.
+    async fn probe(&self, shard: ShardId) -> bool {
+        let probe = async {
+            let local = self.store.local();
+            // No term has epoch 0, so the row is void. The next trim removes it.
+            let at = Position { epoch: Epoch(0), slot: local.trimmed(shard).await? };
+            self.store.append(shard, at, padded_frame(at)).await?;
+            local.read_log(shard, at.slot, 1).await?;
+            Ok::<_, StoreError>(())
+        };
+        timeout(PROBE_TIMEOUT, probe).await.is_ok_and(|result| result.is_ok())
+    }
+}
+
+/// Returns an empty frame of the maximum size. The padding is random, so that it does not compress.
+fn padded_frame(Position { epoch, slot }: Position) -> Bytes {
+    let empty = LogFrame { epoch, slot, ts_ms: 0, changes: Vec::new(), receipts: Vec::new() };
+    let mut frame = empty.to_bytes().to_vec();
+    // The first zero encodes the empty list of receipts. Decoders skip what follows.
+    let padding = frame.len() + 1;
+    frame.resize(LOG_FRAME_BYTES, 0);
+    rand::rng().fill(&mut frame[padding..]);
+    frame.into()
+}
+
+/// Fail point for the simulator's mutation tests. It has no effect in other builds.
+fn never_steps_down() -> bool {
+    fail::fail_point!("stalled-owner-stays", |_| true);
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::Slot;
+
+    use super::*;
+
+    #[test]
+    fn a_probe_is_a_valid_empty_frame_of_the_maximum_size() {
+        let at = Position { epoch: Epoch(0), slot: Slot(4_096) };
+        let bytes = padded_frame(at);
+        let frame = LogFrame::from_bytes(&bytes).unwrap();
+        assert_eq!((bytes.len(), frame.at()), (LOG_FRAME_BYTES, at));
+        assert!(frame.changes.is_empty() && frame.receipts.is_empty());
+    }
+}
