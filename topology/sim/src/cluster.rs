@@ -15,11 +15,12 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use store::Store;
 use store::simulated::Simulated;
+use tokio::sync::watch;
 use topology::{RegionState, World};
 use wire::version::Features;
 use wire::{NodeId, RegionId};
 
-use crate::datacenters;
+use crate::datacenters::{self, StoreLink};
 use crate::fabric::Fabric;
 use crate::machine::Machine;
 use crate::mutant::{Mutant, Mutation};
@@ -53,6 +54,7 @@ pub struct Cluster {
 struct Node {
     machine: Machine,
     slot: NodeSlot,
+    store_link: watch::Sender<StoreLink>,
 }
 
 impl Cluster {
@@ -83,7 +85,8 @@ impl Cluster {
         let mut nodes = BTreeMap::new();
         for id in ids {
             let machine = machine(id.to_string(), rng.random())?;
-            nodes.insert(id, Node { machine, slot: NodeSlot::default() });
+            let store_link = watch::Sender::new(StoreLink::Up);
+            nodes.insert(id, Node { machine, slot: NodeSlot::default(), store_link });
         }
         let mut clients = BTreeMap::new();
         for region in &world.regions {
@@ -160,6 +163,7 @@ impl Cluster {
         };
         let store = self.store_of(id.region)?;
         let node = self.nodes.get_mut(id).with_context(|| format!("no node {id}"))?;
+        let store = datacenters::over_link(store, node.store_link.subscribe());
         if node.machine.is_on() || self.world.region(id.region).is_none() {
             return Ok(());
         }
@@ -196,6 +200,13 @@ impl Cluster {
         let Some(node) = self.nodes.get(id) else { return };
         if node.machine.is_on() {
             self.fabric.set_disconnected(node.machine.ip, is_isolated);
+        }
+    }
+
+    /// Sets the state of a node's connection to the store. It survives a restart of the node.
+    pub fn set_store_link(&self, id: &NodeId, link: StoreLink) {
+        if let Some(node) = self.nodes.get(id) {
+            node.store_link.send_replace(link);
         }
     }
 

@@ -9,11 +9,12 @@ use boxed_async::boxed_async;
 use bytes::Bytes;
 use conversation::dedupe::DedupeEntry;
 use conversation::log::LogRow;
+use conversation::projection::StampedRow;
 use conversation::shard::{Cas, FenceMode, Lease, Nonce};
 use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use store::{Layer, Layered, Mark, Operation, Store, StoreError};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use topology::World;
 use wire::{ClientMsgId, ConversationId, Epoch, NodeId, Position, RegionId, ShardId, Slot, UserId};
 
@@ -86,6 +87,76 @@ impl Layer for Remote {
             let _ = result_tx.send(operation.await);
         });
         result_rx.await.unwrap_or(Err(StoreError::Closed))
+    }
+}
+
+/// The state of one node's connection to the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreLink {
+    Up,
+    /// See [`Fault::NoStore`](crate::fault::Fault::NoStore).
+    Down,
+    /// See [`Fault::SlowStore`](crate::fault::Fault::SlowStore).
+    Slow {
+        delay: Duration,
+        above_bytes: usize,
+    },
+}
+
+/// Returns a handle to `store` whose operations cross `link`.
+#[must_use]
+pub fn over_link(store: Arc<dyn Store>, link: watch::Receiver<StoreLink>) -> Arc<dyn Store> {
+    Arc::new(Layered(Linked { store, link }))
+}
+
+/// A store layer that applies the faults of a node's connection.
+struct Linked {
+    store: Arc<dyn Store>,
+    link: watch::Receiver<StoreLink>,
+}
+
+impl Linked {
+    /// Waits until a request with this payload has reached the store.
+    async fn send(&self, bytes: usize) -> Result<(), StoreError> {
+        let mut link = self.link.clone();
+        let state = *link.borrow_and_update();
+        match state {
+            StoreLink::Down => {
+                tokio::time::sleep(FaultProfile::calm().statement_timeout).await;
+                return Err(StoreError::Unknown);
+            }
+            StoreLink::Slow { delay, above_bytes } if above_bytes == 0 || bytes > above_bytes => {
+                let _ = tokio::time::timeout(delay, link.changed()).await;
+            }
+            StoreLink::Slow { .. } | StoreLink::Up => {}
+        }
+        Ok(())
+    }
+}
+
+#[boxed_async]
+impl Layer for Linked {
+    fn below(&self) -> &Arc<dyn Store> {
+        &self.store
+    }
+
+    fn over(&self, store: Arc<dyn Store>) -> Self {
+        Self { store, link: self.link.clone() }
+    }
+
+    async fn run<T: Send + 'static>(&self, operation: Operation<T>) -> Result<T, StoreError> {
+        self.send(0).await?;
+        operation.await
+    }
+
+    async fn append(&self, shard: ShardId, at: Position, frame: Bytes) -> Result<(), StoreError> {
+        self.send(frame.len()).await?;
+        self.store.append(shard, at, frame).await
+    }
+
+    async fn project(&self, shard: ShardId, rows: Vec<StampedRow>) -> Result<(), StoreError> {
+        self.send(rows.iter().map(|row| row.value.len()).sum()).await?;
+        self.store.project(shard, rows).await
     }
 }
 

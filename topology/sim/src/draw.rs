@@ -27,6 +27,8 @@ const LOAD_MS: RangeInclusive<u64> = 10_000..=16_000;
 const QUIET_MS: u64 = 3_000;
 /// Time allowed for convergence after the load.
 const CONVERGE_MS: u64 = 40_000;
+/// Duration of the load with a half-alive fault, which must outlast the bound on a send's wait.
+const HALF_ALIVE_LOAD_MS: u64 = 24_000;
 /// A coarse step of virtual time, because exploration needs many fast runs.
 const TICK_MS: u64 = 5;
 /// Earliest start of a fault, so that some load precedes it.
@@ -39,6 +41,8 @@ const FAULTS: RangeInclusive<usize> = 1..=6;
 const JUMP_MS: i64 = 20_000;
 /// Seed salt for scenes. Each variation has its own salt, and so its own random stream.
 const SCENES_SALT: u64 = 0x5ce9_e5ce_9e5c_e9e5;
+/// Salt for half-alive faults.
+const HALF_ALIVE_SALT: u64 = 0x4a1f_a11e_4a1f_a11e;
 /// Salt for moves of multi-region conversations.
 const MOVES_SALT: u64 = 0x0fe5_70fe_50fe_5e70;
 /// Salt for moves of single-region conversations.
@@ -137,7 +141,8 @@ pub fn small_world() -> Arc<World> {
 /// Generates the load and one to six faults for `seed` in `world`. All faults end before the quiet
 /// period.
 ///
-/// Some seeds add variations: a scene of related faults (2 in 5), moves of multi-region (1 in 3)
+/// Some seeds add variations: a scene of related faults (2 in 5), a half-alive fault (1 in 5),
+/// moves of multi-region (1 in 3)
 /// and single-region (1 in 4) conversations, fence reads (1 in 8), manual failover (1 in 5),
 /// automatic failover by `max_rpo` (1 in 8), log trimming under load (1 in 3), message edits,
 /// deletions and reactions (1 in 2), two edges per region (1 in 5), and channels instead of groups
@@ -152,6 +157,13 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         // Drop most other faults, which would mask the scene.
         scenario.faults.truncate(rng.index(3));
         scenario.faults.extend(scene);
+        scenario.faults.sort_by_key(|planned| planned.at_ms);
+    }
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(36) ^ HALF_ALIVE_SALT);
+    if rng.inner.random_ratio(1, 5) {
+        scenario.load_ms = HALF_ALIVE_LOAD_MS;
+        scenario.faults.truncate(rng.index(3));
+        scenario.faults.extend(rng.half_alive(HALF_ALIVE_LOAD_MS - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
     let mut rng = ScenarioRng::new(world, seed.rotate_left(16) ^ MOVES_SALT);

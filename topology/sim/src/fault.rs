@@ -37,6 +37,16 @@ pub enum Fault {
     /// Isolates a core from the mesh but not from the store, as a wrong certificate or a firewall
     /// would. The core is reconnected at the end.
     Isolate { node: NodeId },
+    /// Drops a core's connection to the store, so that each operation times out. The core still
+    /// reaches its peers.
+    NoStore { node: NodeId },
+    /// Delays a core's store operations, at most until the fault ends.
+    SlowStore {
+        node: NodeId,
+        delay_ms: u64,
+        /// If not zero, only appends and projections of more bytes are delayed.
+        above_bytes: usize,
+    },
     /// Makes a node repeatedly gossip that all other nodes are dead, draining or restarted, as an
     /// attacker with its key could.
     FalseGossip { node: NodeId },
@@ -151,6 +161,13 @@ impl Fault {
                 format!("clock skew on {node}: rate {rate}, jump of {jump_ms} ms")
             }
             Self::Isolate { node } => format!("isolation of {node} from the mesh"),
+            Self::NoStore { node } => format!("loss of the store on {node}"),
+            Self::SlowStore { node, delay_ms, above_bytes: 0 } => {
+                format!("store operations of {node} delayed by {delay_ms} ms")
+            }
+            Self::SlowStore { node, delay_ms, above_bytes } => {
+                format!("writes of {node} above {above_bytes} bytes delayed by {delay_ms} ms")
+            }
             Self::FalseGossip { node } => format!("false gossip from {node}"),
             Self::Drain { node } => format!("drain of {node}"),
             Self::LoseRegion { region } => format!("loss of region {}", name(region)),
@@ -211,6 +228,21 @@ impl Fault {
         matches!(self, Self::Isolate { .. } | Self::FalseGossip { .. })
     }
 
+    /// Returns whether this fault affects only the store or the connections to it.
+    #[must_use]
+    pub fn is_store_fault(&self) -> bool {
+        matches!(
+            self,
+            Self::NoStore { .. }
+                | Self::SlowStore { .. }
+                | Self::ReplicaDown { .. }
+                | Self::SlowDisk { .. }
+                | Self::LateWrites { .. }
+                | Self::Diverge { .. }
+                | Self::Cut { traffic: CutTraffic::Store, .. }
+        )
+    }
+
     /// Returns the affected regions. An empty list means all regions.
     #[must_use]
     pub fn regions(&self) -> Vec<RegionId> {
@@ -220,6 +252,8 @@ impl Fault {
             | Self::Pause { node }
             | Self::Clock { node, .. }
             | Self::Isolate { node }
+            | Self::NoStore { node }
+            | Self::SlowStore { node, .. }
             | Self::FalseGossip { node }
             | Self::Drain { node } => vec![node.region],
             Self::LoseRegion { region }

@@ -15,6 +15,7 @@ use wire::version::Features;
 use wire::{NodeId, RegionId};
 
 use crate::cluster::Cluster;
+use crate::datacenters::StoreLink;
 use crate::fault::{CutDirection, CutTraffic, Fault};
 use crate::mutant::Mutant;
 use crate::nodes::NodeService;
@@ -101,6 +102,11 @@ impl Injector {
                 }
             }
             Fault::Isolate { node } => cluster.set_isolated(node, true),
+            Fault::NoStore { node } => cluster.set_store_link(node, StoreLink::Down),
+            Fault::SlowStore { node, delay_ms, above_bytes } => {
+                let (delay, above_bytes) = (Duration::from_millis(*delay_ms), *above_bytes);
+                cluster.set_store_link(node, StoreLink::Slow { delay, above_bytes });
+            }
             Fault::FalseGossip { node } => self.false_gossipers.push(node.clone()),
             Fault::Drain { node } => drain(cluster, std::slice::from_ref(node)),
             Fault::DrainRegion { region } => drain(cluster, &cluster.nodes_of(*region)),
@@ -156,6 +162,9 @@ impl Injector {
                 }
             }
             Fault::Isolate { node } => cluster.set_isolated(node, false),
+            Fault::NoStore { node } | Fault::SlowStore { node, .. } => {
+                cluster.set_store_link(node, StoreLink::Up)
+            }
             Fault::FalseGossip { node } => self.false_gossipers.retain(|liar| liar != node),
             Fault::Drain { node } => undrain(cluster, std::slice::from_ref(node)),
             Fault::DrainRegion { region } => undrain(cluster, &cluster.nodes_of(*region)),

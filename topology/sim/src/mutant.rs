@@ -136,6 +136,10 @@ pub enum Mutant {
     ProvisionalAckReleased,
     /// An owner preloads deduplication state from a replica that has missed changes.
     PreloadIgnoresGaps,
+    /// An owner that cannot commit keeps its shards.
+    StalledOwnerStays,
+    /// A region that was cut off acts on its verdicts from that time as soon as it sees a majority.
+    ReturningRegionClaims,
 }
 
 /// Each mutant must be detected by at least one seed from 1 to this value.
@@ -190,6 +194,8 @@ impl Mutant {
             Self::DryRunCommits => Some("dry-run-commits"),
             Self::ProvisionalAckReleased => Some("provisional-ack-released"),
             Self::PreloadIgnoresGaps => Some("preload-ignores-gaps"),
+            Self::StalledOwnerStays => Some("stalled-owner-stays"),
+            Self::ReturningRegionClaims => Some("returning-region-claims"),
             _ => None,
         }
     }

@@ -42,6 +42,14 @@ pub struct RegionOutage {
     pub at_risk: BTreeMap<DurabilityScope, (u64, u64)>,
 }
 
+/// The start of a shard's term.
+pub struct Takeover {
+    pub shard: ShardId,
+    pub by: NodeId,
+    /// Virtual milliseconds since the start of the run.
+    pub at_ms: u64,
+}
+
 /// An active fault that isolates a core or makes a node send false gossip.
 struct MembershipFault {
     /// The isolated core, or `None` for false gossip.
@@ -65,8 +73,8 @@ pub struct Observer {
     /// Number of unacknowledged sends at the end of each second of the load.
     pub waiting: Vec<u64>,
     terms: BTreeMap<ShardId, u64>,
-    /// Number of terms, excluding the first term of each shard.
-    pub takeovers: u64,
+    /// The start of each term, excluding the first term of each shard.
+    pub takeovers: Vec<Takeover>,
     /// Takeovers from a live owner that were caused by an isolated core or false gossip. They are
     /// violations only in scenarios without other faults.
     pub illegitimate_takeovers: Vec<String>,
@@ -142,7 +150,8 @@ impl Observer {
                     continue;
                 }
                 *last = shard.epoch;
-                self.takeovers += 1;
+                let at_ms = millis(cluster.now());
+                self.takeovers.push(Takeover { shard: shard.shard, by: node.clone(), at_ms });
                 if self
                     .membership_faults
                     .iter()

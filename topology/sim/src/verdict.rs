@@ -2,13 +2,14 @@
 //!
 //! The shared checker covers acks, ordering, gaps and epochs. This module also checks that no user
 //! received a message without permission, that the logs are complete, stored at quorum and
-//! projected ([`durable`]), that no data is stored outside its zone, that no task panicked, and
-//! that the number of tasks stayed bounded.
+//! projected ([`durable`]), that no data is stored outside its zone, that service continued
+//! ([`liveness`]), that no task panicked, and that the number of tasks stayed bounded.
 
 mod agreements;
 mod amendments;
 pub mod durable;
 pub mod figures;
+mod liveness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -227,6 +228,8 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Outcome {
             .iter()
             .for_each(|detail| broken("usurped", detail.clone()));
     }
+    liveness::check_takeovers(evidence).into_iter().for_each(|detail| broken("usurped", detail));
+    liveness::check_waits(evidence).into_iter().for_each(|detail| broken("stalled", detail));
     let (tasks, node) = &evidence.observer.peak_tasks;
     if *tasks > TASKS_MAX {
         broken("unbounded", format!("{tasks} concurrent tasks on {node}"));

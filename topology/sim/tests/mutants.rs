@@ -127,6 +127,8 @@ fn detect(mutant: Mutant) -> Option<String> {
             // Few random scenarios trigger these mutants.
             Mutant::SalvageUnflagged => shipped("region-failover").unwrap(),
             Mutant::IsolatedCoreClaims => shipped("shut-out-core").unwrap(),
+            Mutant::StalledOwnerStays => shipped("half-alive").unwrap(),
+            Mutant::ReturningRegionClaims => in_small_world(include_str!("staggered-heal.toml")),
             Mutant::ClockSkewIgnored => shipped("wrong-clock").unwrap(),
             Mutant::FalseGossipAccepted => shipped("liar").unwrap(),
             Mutant::MoveSkipsReplication => shipped("moving-out-of-a-lost-region").unwrap(),

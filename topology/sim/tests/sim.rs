@@ -130,6 +130,33 @@ fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
 }
 
 #[test]
+fn a_region_that_returns_link_by_link_takes_no_shard_of_another() {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    let scenario = Scenario::parse(include_str!("staggered-heal.toml"), &world).unwrap();
+    assert_passed(&run_seed(&scenario, 1));
+}
+
+/// Returns the number of times that cores stepped down, and the number of takeovers.
+fn step_downs_and_takeovers(file: &str) -> (usize, u64) {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    let outcome = run_seed(&Scenario::parse(file, &world).unwrap(), 1);
+    assert_passed(&outcome);
+    let step_downs =
+        outcome.timeline.iter().filter(|it| it.what.contains("stalled, stepping down"));
+    (step_downs.count(), outcome.counts.takeovers)
+}
+
+#[test]
+fn a_core_whose_large_writes_hang_hands_its_shard_over_and_back_once() {
+    assert_eq!(step_downs_and_takeovers(include_str!("large-writes.toml")), (1, 2));
+}
+
+#[test]
+fn no_shard_moves_if_every_core_loses_the_store() {
+    assert_eq!(step_downs_and_takeovers(include_str!("store-outage.toml")), (4, 0));
+}
+
+#[test]
 fn the_fence_setting_changes_under_load_and_faults() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     let scenario = Scenario::parse(include_str!("fence-change.toml"), &world).unwrap();

@@ -44,6 +44,42 @@ impl ScenarioRng<'_> {
         builder.faults
     }
 
+    /// Draws a fault that failure detection does not see, or sees differently in each region.
+    pub(super) fn half_alive(&mut self, quiet_start_ms: u64) -> Vec<ScheduledFault> {
+        let mut builder = SceneBuilder { quiet_start_ms, faults: Vec::new() };
+        let at_ms = self.inner.random_range(BEGIN_MS..=3_000);
+        if self.world.regions.len() > 1 && self.inner.random_ratio(1, 3) {
+            self.staggered_heal(at_ms, &mut builder);
+            return builder.faults;
+        }
+        let core = self.core();
+        let is_regional = self.inner.random_ratio(1, 4);
+        let nodes = if is_regional { cores(self.world.region(core.region)) } else { vec![core] };
+        let (kind, delay_ms) = (self.index(3), self.inner.random_range(500..=30_000));
+        let above_bytes = if kind == 1 { 0 } else { self.inner.random_range(100..=600_u16).into() };
+        let for_ms = self.inner.random_range(2_000..=40_000);
+        for node in nodes {
+            let fault = match kind {
+                0 => Fault::NoStore { node },
+                _ => Fault::SlowStore { node, delay_ms, above_bytes },
+            };
+            builder.add(at_ms, for_ms, fault);
+        }
+        builder.faults
+    }
+
+    /// Cuts a region off, and heals its links at different times.
+    fn staggered_heal(&mut self, at_ms: u64, builder: &mut SceneBuilder) {
+        let a = self.region();
+        let traffic = if self.inner.random_bool(0.7) { CutTraffic::All } else { CutTraffic::Mesh };
+        let cut_ms = self.inner.random_range(1_500..=9_000);
+        for b in self.world.regions.iter().map(|region| region.id).filter(|b| *b != a) {
+            let late_ms = if self.inner.random_bool(0.5) { 500 } else { 8_000 };
+            let for_ms = cut_ms + self.inner.random_range(0..=late_ms);
+            builder.add(at_ms, for_ms, Fault::Cut { a, b, direction: CutDirection::Both, traffic });
+        }
+    }
+
     fn zombie(&mut self, at_ms: u64, builder: &mut SceneBuilder) {
         let late = Fault::LateWrites {
             region: self.region(),

@@ -55,8 +55,8 @@ fn every_kind_of_fault_is_drawn() {
     }
     assert_eq!(
         kinds.len(),
-        KINDS.len() + 3,
-        "the weighted kinds, plus failover, shut-out and liar"
+        KINDS.len() + 5,
+        "the weighted kinds, plus failover, shut-out, liar, no-store and slow-store"
     );
     let restarts =
         drawn.iter().filter(|fault| matches!(fault, Fault::RollingRestart { .. })).count();
@@ -68,7 +68,7 @@ fn every_drawn_scenario_is_within_bounds() {
     for seed in 0..SEEDS {
         let scenario = from_seed(seed);
         assert_eq!(scenario.name, format!("random-{seed}"));
-        assert!(LOAD_MS.contains(&scenario.load_ms), "seed {seed}");
+        assert!(LOAD_MS.contains(&scenario.load_ms) || is_half_alive(seed), "seed {seed}");
         assert!(FAULTS.contains(&base_from_seed(seed).faults.len()), "seed {seed}");
         assert!(!scenario.faults.is_empty() && scenario.faults.len() < 12, "seed {seed}");
         load_is_within_bounds(&scenario.load, seed);
@@ -93,7 +93,8 @@ fn two_seeds_in_five_get_a_scene_and_the_others_are_unchanged() {
         let faults = from_seed(seed).faults.into_iter();
         faults.filter(|planned| !is_variation(&planned.fault)).collect::<Vec<_>>()
     };
-    let with_scene = (0..SEEDS).filter(|seed| scene(*seed) != base_from_seed(*seed).faults).count();
+    let seeds = || (0..).filter(|seed| !is_half_alive(*seed)).take(SEEDS as usize);
+    let with_scene = seeds().filter(|seed| scene(*seed) != base_from_seed(*seed).faults).count();
     assert!((150..250).contains(&with_scene), "{with_scene} of {SEEDS}");
     for seed in 0..SEEDS {
         let drawn = from_seed(seed).load;
@@ -101,6 +102,16 @@ fn two_seeds_in_five_get_a_scene_and_the_others_are_unchanged() {
         let load = Load { amendments_per_s: 0.0, channel_share: 0.0, ..without_moves };
         assert_eq!(load, base_from_seed(seed).load, "seed {seed}");
     }
+}
+
+fn is_half_alive(seed: u64) -> bool {
+    from_seed(seed).load_ms == HALF_ALIVE_LOAD_MS
+}
+
+#[test]
+fn one_seed_in_five_has_a_half_alive_fault() {
+    let half_alive = (0..SEEDS).filter(|seed| is_half_alive(*seed)).count();
+    assert!((70..130).contains(&half_alive), "{half_alive} of {SEEDS}");
 }
 
 #[test]

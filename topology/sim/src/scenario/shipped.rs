@@ -6,7 +6,7 @@ use topology::World;
 use super::Scenario;
 
 /// The name and TOML text of each scenario, in the recommended reading order.
-pub const SHIPPED: [(&str, &str); 16] = [
+pub const SHIPPED: [(&str, &str); 17] = [
     ("region-loss", include_str!("../../scenarios/region-loss.toml")),
     ("region-failover", include_str!("../../scenarios/region-failover.toml")),
     ("region-drain", include_str!("../../scenarios/region-drain.toml")),
@@ -19,6 +19,7 @@ pub const SHIPPED: [(&str, &str); 16] = [
     ("zone-cut", include_str!("../../scenarios/zone-cut.toml")),
     ("zombie-core", include_str!("../../scenarios/zombie-core.toml")),
     ("shut-out-core", include_str!("../../scenarios/shut-out-core.toml")),
+    ("half-alive", include_str!("../../scenarios/half-alive.toml")),
     ("liar", include_str!("../../scenarios/liar.toml")),
     ("wrong-clock", include_str!("../../scenarios/wrong-clock.toml")),
     ("timed-leases", include_str!("../../scenarios/timed-leases.toml")),

@@ -28,7 +28,7 @@ pub(super) fn outcome(
     let scenario = evidence.scenario;
     let sends = evidence.ledger.sends();
     counts.packets = evidence.cluster.fabric.sent();
-    counts.takeovers = evidence.observer.takeovers;
+    counts.takeovers = evidence.observer.takeovers.len() as u64;
     Outcome {
         scenario: scenario.name.clone(),
         about: scenario.about.clone(),

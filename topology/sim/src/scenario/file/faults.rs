@@ -37,8 +37,10 @@ config::section! {
         extra_ms: Option<u64> = optional("200") in 1..=60_000,
         /// Duration of each disk sync.
         sync_ms: Option<u64> = optional("300") in 1..=60_000,
-        /// Delay of late writes.
+        /// Delay of late writes or slow store operations.
         by_ms: Option<u64> = optional("3000") in 1..=600_000,
+        /// If not zero, only writes of more bytes are slow.
+        above_bytes: usize = default("0") in 0..=1_048_576,
         /// Interval at which each client reconnects.
         every_ms: Option<u64> = optional("800") in 10..=3_600_000,
         /// Whether unsynced data is lost as well.
@@ -57,6 +59,8 @@ pub(super) const KINDS: &[(&str, &[&str])] = &[
     ("pause", &["node"]),
     ("clock", &["node", "rate", "jump_ms"]),
     ("shut-out", &["node"]),
+    ("no-store", &["node"]),
+    ("slow-store", &["node", "by_ms", "above_bytes"]),
     ("liar", &["node"]),
     ("drain", &["node"]),
     ("lose-region", &["region"]),
@@ -148,13 +152,15 @@ fn fault(
     let node = || find_node(world?, keys.node.as_ref()?, errors);
     let region = || find_region(world?, keys.region.as_ref()?, errors);
     let link = || find_link(world, keys.between.as_ref()?, errors);
-    let FaultKeys { ways, what, share, rate, jump_ms, power_loss, older, .. } = *keys;
+    let FaultKeys { ways, what, share, rate, jump_ms, power_loss, older, above_bytes, .. } = *keys;
     Some(match kind {
         "kill" => Fault::Kill { node: node()? },
         "power-loss" => Fault::PowerLoss { node: node()? },
         "pause" => Fault::Pause { node: node()? },
         "clock" => Fault::Clock { node: node()?, rate, jump_ms },
         "shut-out" => Fault::Isolate { node: node()? },
+        "no-store" => Fault::NoStore { node: node()? },
+        "slow-store" => Fault::SlowStore { node: node()?, delay_ms: keys.by_ms?, above_bytes },
         "liar" => Fault::FalseGossip { node: node()? },
         "drain" => Fault::Drain { node: node()? },
         "lose-region" => Fault::LoseRegion { region: region()? },

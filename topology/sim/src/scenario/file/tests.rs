@@ -77,6 +77,11 @@ fn every_kind_of_fault_is_parsed() {
             Fault::Clock { node: node.clone(), rate: 2.0, jump_ms: 0 },
         ),
         ("kind = \"shut-out\"\nnode = \"r2/core/1\"", Fault::Isolate { node: node.clone() }),
+        ("kind = \"no-store\"\nnode = \"r2/core/1\"", Fault::NoStore { node: node.clone() }),
+        (
+            "kind = \"slow-store\"\nnode = \"r2/core/1\"\nby_ms = 9\nabove_bytes = 7",
+            Fault::SlowStore { node: node.clone(), delay_ms: 9, above_bytes: 7 },
+        ),
         ("kind = \"liar\"\nnode = \"r2/core/1\"", Fault::FalseGossip { node: node.clone() }),
         ("kind = \"drain\"\nnode = \"r2/core/1\"", Fault::Drain { node }),
         ("kind = \"lose-region\"\nregion = \"eu-west\"", Fault::LoseRegion { region: eu }),
