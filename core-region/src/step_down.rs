@@ -5,6 +5,7 @@
 //! announces itself as draining, and placement moves its shards. If every core does that, placement
 //! is the same as if none did. This only starts takeovers, so safety does not depend on it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ use crate::status::{Progress, Stall, StallCause};
 
 /// The core steps down when a commit has been waiting for this long.
 const COMMIT_STALL_MAX: Duration = Duration::from_secs(3);
+/// Time for the store's connections to recover after a partition, which they do later than the mesh.
+const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 /// A probe that takes longer has failed. This is shorter than [`COMMIT_STALL_MAX`], so that a core
 /// whose store is uniformly slow does not return.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,7 +35,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const HOLD_DOWN_MIN: Duration = Duration::from_secs(3);
 const HOLD_DOWN_MAX: Duration = Duration::from_secs(300);
 /// Stepping down again within this time is a relapse.
-const RELAPSE_WINDOW: Duration = Duration::from_secs(30);
+const RELAPSE_WINDOW: Duration = Duration::from_secs(60);
 
 /// The task that makes its core step down and return.
 pub(crate) struct StepDown {
@@ -52,8 +55,7 @@ impl StepDown {
         let mut hold_down = HOLD_DOWN_MIN;
         let mut returned_at: Option<Instant> = None;
         loop {
-            self.stalls.notified().await;
-            let Some((progress, stall)) = self.find_fault().await else { continue };
+            let (progress, stall) = self.wait_for_fault().await;
             let (node, shard) = (self.mesh.node(), progress.shard());
             tracing::warn!(%node, %shard, %stall, "writes have stalled, stepping down");
             let is_relapse = returned_at.is_some_and(|at| at.elapsed() < RELAPSE_WINDOW);
@@ -71,29 +73,36 @@ impl StepDown {
         self.mesh.set_stepped_down(stalled.is_some());
     }
 
-    /// Returns a stalled shard that another core may be able to serve. A stalled commit is
+    /// Waits for a stalled shard that another core may be able to serve. A stalled commit is
     /// sufficient. Other stalls also have causes that are the same on every core, so they count
     /// only if a probe fails too.
-    async fn find_fault(&self) -> Option<(&Progress, Stall)> {
-        if never_steps_down() {
-            return None;
-        }
-        let (progress, stall) = self.worst_stall()?;
-        if stall.cause == StallCause::Commit {
-            return (stall.duration >= COMMIT_STALL_MAX).then_some((progress, stall));
-        }
-        if self.probe(progress.shard()).await {
+    async fn wait_for_fault(&self) -> (&Progress, Stall) {
+        // The time without an alternative does not count, or a region that was cut off would step
+        // down as soon as it is back.
+        let mut last_without_alternative = HashMap::new();
+        loop {
+            self.stalls.notified().await;
+            let lasting = self.stalled().filter(|(progress, stall)| {
+                let shard = progress.shard();
+                if !self.has_alternative(shard) {
+                    last_without_alternative.insert(shard, Instant::now());
+                }
+                (stall.cause != StallCause::Commit || stall.duration >= COMMIT_STALL_MAX)
+                    && last_without_alternative
+                        .get(&shard)
+                        .is_none_or(|at| at.elapsed() > RECONNECT_GRACE)
+            });
+            let worst = lasting.max_by_key(|(_, stall)| stall.cause == StallCause::Commit);
+            let Some((progress, stall)) = worst.filter(|_| !never_steps_down()) else { continue };
+            if stall.cause == StallCause::Commit || !self.probe(progress.shard()).await {
+                return (progress, stall);
+            }
             sleep(PROBE_INTERVAL).await;
-            return None;
         }
-        Some((progress, stall))
     }
 
-    fn worst_stall(&self) -> Option<(&Progress, Stall)> {
-        let stalls = self.shards.iter().filter_map(|it| Some((&**it, it.stall()?)));
-        stalls
-            .filter(|(progress, _)| self.has_alternative(progress.shard()))
-            .max_by_key(|(_, stall)| (stall.cause == StallCause::Commit, stall.duration))
+    fn stalled(&self) -> impl Iterator<Item = (&Progress, Stall)> {
+        self.shards.iter().filter_map(|progress| Some((&**progress, progress.stall()?)))
     }
 
     /// Returns whether another live core could take the shard. Whether it is draining does not
@@ -116,7 +125,8 @@ impl StepDown {
         let mut failed_at = Instant::now();
         loop {
             let next_probe = Instant::now() + PROBE_INTERVAL;
-            let is_healthy = self.probe(progress.shard()).await && self.worst_stall().is_none();
+            let is_healthy = self.probe(progress.shard()).await
+                && !self.stalled().any(|(it, _)| self.has_alternative(it.shard()));
             if !is_healthy {
                 failed_at = Instant::now();
             } else if progress.is_serving() || failed_at.elapsed() >= hold_down {
@@ -126,14 +136,15 @@ impl StepDown {
         }
     }
 
-    /// Returns whether this core can write a frame of the maximum size to the shard's log and read
-    /// it back. A small write can succeed while real ones hang.
+    /// Returns whether this core can perform the steps of a commit with a frame of the maximum size,
+    /// and read it back. A small write can succeed while real ones hang.
     async fn probe(&self, shard: ShardId) -> bool {
         let probe = async {
             let local = self.store.local();
             // No term has epoch 0, so the row is void. The next trim removes it.
             let at = Position { epoch: Epoch(0), slot: local.trimmed(shard).await? };
             self.store.append(shard, at, padded_frame(at)).await?;
+            self.store.fence(shard).await?;
             local.read_log(shard, at.slot, 1).await?;
             Ok::<_, StoreError>(())
         };

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use topology::placement;
 use wire::{NodeId, ShardId};
 
-use super::OwnershipOptions;
+use super::{MEMBERSHIP_SETTLE_TIMEOUT, OwnershipOptions};
 
 /// Interval between checks of whether this core is still isolated.
 const ISOLATION_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -41,6 +41,8 @@ pub(super) async fn wait_while_isolated(
         while !is_connected_to_zone(options, shard) {
             tokio::time::sleep(ISOLATION_POLL_INTERVAL).await;
         }
+        // The membership still has the verdicts that this core reached while it was isolated.
+        tokio::time::sleep(MEMBERSHIP_SETTLE_TIMEOUT).await;
     };
     tokio::select! {
         () = reconnected => {}
@@ -87,9 +89,10 @@ async fn wait_for_lease_expiry(
     let mut unchanged_since = Instant::now();
     loop {
         let Some(holder) = owner_to_wait_for(options, shard).await else { return };
-        // Check for recent packets, because an isolated core may not have declared the owner dead
-        // yet.
-        if options.mesh.active_peers().contains(&holder) {
+        // An isolated core may not have declared the owner dead yet, or may not have taken that back.
+        if options.mesh.active_peers().contains(&holder)
+            && options.mesh.membership().borrow().is_alive(&holder)
+        {
             return;
         }
         if owner.as_ref() != Some(&holder) {

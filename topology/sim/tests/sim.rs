@@ -131,9 +131,8 @@ fn answers_stay_true_and_newer_changes_survive_around_takeovers() {
 
 #[test]
 fn a_region_that_returns_link_by_link_takes_no_shard_of_another() {
-    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
-    let scenario = Scenario::parse(include_str!("staggered-heal.toml"), &world).unwrap();
-    assert_passed(&run_seed(&scenario, 1));
+    // Only the region's own shard moves, away and back.
+    assert_eq!(step_downs_and_takeovers(include_str!("staggered-heal.toml")), (0, 2));
 }
 
 /// Returns the number of times that cores stepped down, and the number of takeovers.

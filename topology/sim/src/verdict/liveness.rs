@@ -3,6 +3,7 @@
 //! A set of regions is *healthy* while no fault affects one of its regions or a link between two of
 //! them.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use topology::World;
@@ -18,13 +19,22 @@ const WAIT_MAX_MS: u64 = 15_000;
 /// Describes the send that waited longest with a healthy majority, if it exceeds the bound.
 pub(super) fn check_waits(evidence: &Evidence<'_>) -> Option<String> {
     let (world, end_ms) = (&evidence.scenario.world, millis(evidence.cluster.now()));
-    let waits = evidence.ledger.sends().into_iter().filter_map(|send| {
-        let wait = send.sent_ms..send.acked_ms.unwrap_or(end_ms);
+    let mut sends = evidence.ledger.sends();
+    sends.sort_by_key(|send| send.sent_ms);
+    let mut last_acks = BTreeMap::new();
+    let waits = sends.into_iter().filter_map(|send| {
+        let acked_ms = send.acked_ms.unwrap_or(end_ms);
+        // The SDK holds a message back until the previous one in its conversation is acknowledged.
+        let previous_ms = last_acks.insert((send.conversation, send.sender.clone()), acked_ms);
+        let wait = send.sent_ms.max(previous_ms.unwrap_or(0))..acked_ms;
         let healthy_ms = |majority: Vec<RegionId>| {
-            // A sender depends on its own edge and links, but not on its region's store.
+            // A sender outside the majority depends on its edge and links, but not on its store.
+            let is_outside = !majority.contains(&send.region);
             let matters = |fault: &Fault| {
                 disturbs(fault, &majority)
-                    || (!fault.is_store_fault() && fault.regions().contains(&send.region))
+                    || (is_outside
+                        && !fault.is_store_fault()
+                        && fault.regions().contains(&send.region))
             };
             longest_gap(wait.clone(), spans(evidence, matters))
         };
