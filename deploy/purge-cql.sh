@@ -105,7 +105,7 @@ output=$(purge) || true
 run=$(sed -n 's/^#.* --run //p' <<<"$output")
 mapfile -t commands < <(grep -E '^(nodetool|cqlsh|curl) ' <<<"$output")
 [ ${#commands[@]} != 0 ] || fail "the purge did not reach the compaction"
-keyspace=$(printf '%s\n' "${commands[@]}" | sed -n 's/^nodetool compact //p')
+keyspace=$(printf '%s\n' "${commands[@]}" | awk '/^nodetool compact / { print $NF }')
 if [[ $output == *'nodetool cluster'* ]]; then
     # With tablets, ownership is reported only for a table.
     unit=scylla-server status="nodetool status $keyspace shard_log"

@@ -16,6 +16,11 @@ auto_bootstrap: @BOOTSTRAP@
 commitlog_sync: batch
 paxos_variant: v2
 
+# ScyllaDB's default limits. Guardrails apply only to a role that has logged in and is no superuser.
+maximum_timestamp_fail_threshold: 3d
+partition_keys_in_select_fail_threshold: 100
+in_select_cartesian_product_fail_threshold: 100
+
 # Every client needs a password. The second port also requires a client certificate.
 authenticator: PasswordAuthenticator
 authorizer: CassandraAuthorizer

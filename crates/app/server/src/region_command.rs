@@ -158,7 +158,8 @@ impl Change {
             if let Step::Repair(_) = step {
                 commands.extend(Box::pin(schema.repair_commands(zone.zone.id)).await?);
             } else if let (Step::SetReplicas(count), true) = (step, self.options.dry_run) {
-                commands.extend(schema.replica_statements(zone.zone.id, &zone.datacenter, count));
+                let statements = schema.replica_statements(zone.zone.id, &zone.datacenter, count);
+                commands.extend(Box::pin(statements).await?);
             }
         }
         if self.options.json {

@@ -37,11 +37,13 @@ where
     retry::within(timeout, BACKOFF, is_transient, read).await
 }
 
+/// A rejected read is retried too, so that a node recovers once the operator has removed the cause.
 fn is_transient(error: &StoreError) -> bool {
     matches!(
         error,
         StoreError::Unavailable { .. }
             | StoreError::ScanFailed { .. }
+            | StoreError::Rejected { .. }
             | StoreError::Unknown
             | StoreError::Closed
     )

@@ -45,42 +45,56 @@ pub(super) fn unavailable(routing: &Routing, answering: usize) -> StoreError {
     StoreError::Unavailable { zone: routing.zone, needed: routing.needed, reachable: answering }
 }
 
-/// Classifies a driver error. Only errors raised before anything was sent to a replica count as
-/// [`Failure::NotApplied`].
+/// Returns the reason if the statement itself is the cause of an error, and not an outage.
+pub(super) fn rejection_reason(error: &ExecutionError) -> Option<String> {
+    match error {
+        ExecutionError::LastAttemptError(RequestAttemptError::DbError(
+            DbError::Invalid | DbError::SyntaxError | DbError::Unauthorized | DbError::ConfigError,
+            reason,
+        )) => {
+            // Cassandra also responds with `Unauthorized` if the replicas of its roles are down.
+            (!reason.contains("Unable to perform authorization")).then(|| reason.clone())
+        }
+        ExecutionError::BadQuery(_)
+        | ExecutionError::LastAttemptError(
+            RequestAttemptError::SerializationError(_)
+            | RequestAttemptError::CqlRequestSerialization(_),
+        ) => Some(error.to_string()),
+        _ => None,
+    }
+}
+
+/// Returns [`StoreError::Rejected`] if the error has a [`rejection_reason`].
+pub(super) fn check_rejection(error: &ExecutionError) -> Result<(), StoreError> {
+    let Some(detail) = rejection_reason(error) else { return Ok(()) };
+    tracing::warn!(detail, "the database rejected a statement");
+    Err(StoreError::Rejected { detail })
+}
+
+/// Classifies a driver error that has passed [`check_rejection`]. Only errors raised before
+/// anything was sent to a replica count as [`Failure::NotApplied`].
 pub(super) fn classify(error: &ExecutionError) -> Failure {
     let count = |answering: i32| usize::try_from(answering).unwrap_or(0);
     match error {
         // No coordinator was available or connected.
         ExecutionError::ConnectionPoolError(_)
         | ExecutionError::EmptyPlan
-        | ExecutionError::BadQuery(_) => Failure::NotApplied { answering: 0 },
-        ExecutionError::LastAttemptError(RequestAttemptError::DbError(error, server_message)) => {
-            match error {
-                DbError::Unavailable { alive, .. } => {
-                    Failure::NotApplied { answering: count(*alive) }
-                }
-                DbError::IsBootstrapping => Failure::NotApplied { answering: 0 },
-                DbError::ReadTimeout { received, .. }
-                | DbError::WriteTimeout { received, .. }
-                | DbError::ReadFailure { received, .. }
-                | DbError::WriteFailure { received, .. } => {
-                    Failure::InDoubt { answering: count(*received) }
-                }
-                DbError::Invalid
-                | DbError::SyntaxError
-                | DbError::Unauthorized
-                | DbError::ConfigError => {
-                    tracing::warn!(%error, server_message, "cluster rejected a statement, check the schema");
-                    Failure::NotApplied { answering: 0 }
-                }
-                _ => Failure::InDoubt { answering: 0 },
-            }
+        | ExecutionError::LastAttemptError(RequestAttemptError::UnableToAllocStreamId) => {
+            Failure::NotApplied { answering: 0 }
         }
-        ExecutionError::LastAttemptError(
-            RequestAttemptError::SerializationError(_)
-            | RequestAttemptError::CqlRequestSerialization(_)
-            | RequestAttemptError::UnableToAllocStreamId,
-        ) => Failure::NotApplied { answering: 0 },
+        ExecutionError::LastAttemptError(RequestAttemptError::DbError(error, _)) => match error {
+            DbError::Unavailable { alive, .. } => Failure::NotApplied { answering: count(*alive) },
+            DbError::IsBootstrapping | DbError::Unauthorized => {
+                Failure::NotApplied { answering: 0 }
+            }
+            DbError::ReadTimeout { received, .. }
+            | DbError::WriteTimeout { received, .. }
+            | DbError::ReadFailure { received, .. }
+            | DbError::WriteFailure { received, .. } => {
+                Failure::InDoubt { answering: count(*received) }
+            }
+            _ => Failure::InDoubt { answering: 0 },
+        },
         _ => Failure::InDoubt { answering: 0 },
     }
 }
@@ -145,8 +159,8 @@ impl Scylla {
     /// [`RETRY_TIMEOUT`] has passed.
     ///
     /// # Errors
-    /// Returns [`StoreError::Unavailable`] only if no attempt can have written anything, and
-    /// otherwise [`StoreError::Unknown`].
+    /// Returns [`StoreError::Rejected`] at once. Returns [`StoreError::Unavailable`] only if no
+    /// attempt can have written anything, and otherwise [`StoreError::Unknown`].
     pub(super) async fn write(
         &self,
         routing: &Routing,
@@ -175,6 +189,7 @@ impl Scylla {
                 routing.record_success(attempt_started);
                 return Ok(());
             };
+            check_rejection(&error)?;
             let failure = classify_speculative(attempt_started, &error);
             tracing::debug!(%error, ?failure, attempt, "write attempt failed");
             outcome_unknown |= matches!(failure, Failure::InDoubt { .. });
@@ -193,8 +208,8 @@ impl Scylla {
     /// size.
     ///
     /// # Errors
-    /// Returns [`StoreError::Unavailable`], [`StoreError::ScanFailed`] if the replicas aborted the
-    /// read, or [`StoreError::Corrupt`] if the rows do not have the expected column types.
+    /// Returns [`StoreError::Unavailable`], [`StoreError::Rejected`], [`StoreError::ScanFailed`] if
+    /// the replicas aborted the read, or [`StoreError::Corrupt`] if a column has another type.
     pub(super) async fn rows<R>(
         &self,
         routing: &Routing,
@@ -254,6 +269,7 @@ impl Scylla {
                 }
                 Err(error) => error,
             };
+            check_rejection(&error)?;
             let failure = classify(&error);
             tracing::debug!(%error, ?failure, attempt, "read attempt failed");
             if has_too_many_tombstones(&error) {
@@ -314,6 +330,14 @@ mod tests {
         }
         let client_timeout = ExecutionError::RequestTimeout(Duration::from_secs(3));
         assert_eq!(classify(&client_timeout), Failure::InDoubt { answering: 0 });
+    }
+
+    #[test]
+    fn unreadable_permissions_are_an_outage_and_not_a_rejection() {
+        let reason = "Unable to perform authorization of permissions: Cannot achieve consistency";
+        let error = RequestAttemptError::DbError(DbError::Unauthorized, reason.into());
+        assert_eq!(check_rejection(&ExecutionError::LastAttemptError(error)), Ok(()));
+        assert!(check_rejection(&db(DbError::Unauthorized)).is_err());
     }
 
     #[tokio::test(start_paused = true)]

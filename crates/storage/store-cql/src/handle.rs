@@ -170,6 +170,10 @@ impl Store for Handle {
     fn rejects_writes(&self, shard: ShardId) -> Option<String> {
         let outage_secs =
             self.scylla.outages.duration(self.replica_set(shard), Instant::now())?.as_secs();
+        if self.scylla.outages.is_rejection(self.replica_set(shard)) {
+            // Clients see this text, so only the log has the server's reason.
+            return Some(format!("the database has rejected writes for {outage_secs} s"));
+        }
         let datacenter = self.scylla.options.datacenter(self.target_region).unwrap_or_default();
         Some(match shard.durability {
             Durability::Region => {

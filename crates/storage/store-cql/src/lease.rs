@@ -23,7 +23,7 @@ use uuid::Uuid;
 use wire::{Epoch, Era, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use self::columns::{fence_mode_code, forks_value};
-use super::call::{Failure, classify, unavailable};
+use super::call::{Failure, check_rejection, classify, unavailable};
 use super::handle::{Handle, shard_key, shard_values};
 use super::routing::{self, Routing};
 
@@ -333,9 +333,12 @@ impl Handle {
                 .await
                 .map_err(|error| in_doubt(outcome_unknown, error))?;
             let started = *first_sent.get_or_insert_with(Instant::now);
-            let outcome = applied(self.scylla.session.execute_bound_unpaged(&write).await);
-            permit.finish(outcome.is_ok());
-            let error = match outcome {
+            let response = self.scylla.session.execute_bound_unpaged(&write).await;
+            permit.finish(response.is_ok());
+            if let Err(error) = &response {
+                check_rejection(error)?;
+            }
+            let error = match applied(response) {
                 Ok(true) => return Ok(Cas::Applied),
                 Ok(false) if !outcome_unknown => return Ok(Cas::Refused),
                 Ok(false) => StoreError::Unknown,

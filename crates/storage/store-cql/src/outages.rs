@@ -21,9 +21,16 @@ const REFUSED_AFTER: Duration = Duration::from_secs(10);
 /// one region.
 pub(super) type ReplicaSet = (ZoneId, Durability, Option<RegionId>);
 
-/// The start of the current outage of each replica set.
+/// The current outage of each replica set.
 #[derive(Default)]
-pub(super) struct Outages(Mutex<HashMap<ReplicaSet, Instant>>);
+pub(super) struct Outages(Mutex<HashMap<ReplicaSet, Outage>>);
+
+#[derive(Clone, Copy)]
+struct Outage {
+    since: Instant,
+    /// Whether the servers are up, and have rejected the last write.
+    is_rejection: bool,
+}
 
 impl Outages {
     pub(super) fn record(
@@ -32,16 +39,19 @@ impl Outages {
         outcome: &Result<(), StoreError>,
         now: Instant,
     ) {
-        let mut start_times = self.0.lock();
+        let mut outages = self.0.lock();
         match outcome {
-            Ok(()) => _ = start_times.remove(&replica_set),
+            Ok(()) => _ = outages.remove(&replica_set),
             Err(
-                StoreError::Unavailable { .. }
+                error @ (StoreError::Unavailable { .. }
                 | StoreError::ScanFailed { .. }
                 | StoreError::ColdUnavailable { .. }
-                | StoreError::Unknown,
+                | StoreError::Rejected { .. }
+                | StoreError::Unknown),
             ) => {
-                start_times.entry(replica_set).or_insert(now);
+                let since = outages.get(&replica_set).map_or(now, |outage| outage.since);
+                let is_rejection = matches!(error, StoreError::Rejected { .. });
+                outages.insert(replica_set, Outage { since, is_rejection });
             }
             // These errors do not indicate a server problem.
             Err(StoreError::NotInZone { .. } | StoreError::Corrupt { .. } | StoreError::Closed) => {
@@ -51,9 +61,12 @@ impl Outages {
 
     /// Returns the duration of the outage, if it is long enough for new writes to be rejected.
     pub(super) fn duration(&self, replica_set: ReplicaSet, now: Instant) -> Option<Duration> {
-        let start_times = self.0.lock();
-        let duration = now.saturating_duration_since(*start_times.get(&replica_set)?);
+        let duration = now.saturating_duration_since(self.0.lock().get(&replica_set)?.since);
         (duration >= REFUSED_AFTER).then_some(duration)
+    }
+
+    pub(super) fn is_rejection(&self, replica_set: ReplicaSet) -> bool {
+        self.0.lock().get(&replica_set).is_some_and(|outage| outage.is_rejection)
     }
 }
 

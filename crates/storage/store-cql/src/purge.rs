@@ -9,12 +9,13 @@ use wire::{Epoch, Position, RegionId, ShardId, Slot};
 
 use super::ScyllaOptions;
 use super::handle::{DELETED, Handle, TRIMMED, shard_key};
-use super::schema::{PURGE_COMMENT, keyspaces, row_table_graces};
+use super::schema::{PURGE_COMMENT, TABLET_REPAIR, keyspaces, row_table_graces};
 
 const ROWS_PER_READ: usize = 256;
-/// Added to the timestamp of a trim's tombstone, so that it also covers a late write by a
-/// stalled voter. The servers keep the tombstone for at most this long.
-const TOMBSTONE_LEAD: Duration = Duration::from_secs(31 * 24 * 60 * 60);
+/// Added to the timestamp of a trim's tombstone. Version 0.2.0 writes log rows with the server's
+/// time, and the tombstone must also cover its late writes. ScyllaDB rejects more than three days,
+/// which leaves one for the difference between the clocks.
+const TOMBSTONE_LEAD: Duration = Duration::from_secs(2 * 24 * 60 * 60);
 /// Part of ScyllaDB's REST API. The setting applies to the whole cluster.
 const TABLET_BALANCING: &str = "http://127.0.0.1:10000/storage_service/tablets/balancing";
 
@@ -115,7 +116,7 @@ fn commands(options: &ScyllaOptions, request: &Purge, is_scylladb: bool) -> Vec<
     let mut lines = if is_scylladb {
         vec![
             "# Once: spread the deletions to all replicas.".to_owned(),
-            format!("nodetool cluster repair {z}"),
+            format!("{TABLET_REPAIR} {z}"),
             "# Once: keep uncompacted tablets from moving to a compacted server.".to_owned(),
             balancing(false),
         ]
@@ -129,11 +130,13 @@ fn commands(options: &ScyllaOptions, request: &Purge, is_scylladb: bool) -> Vec<
         "# Once: let compaction drop the tombstones, whose keys contain user ids.".to_owned(),
     );
     lines.extend(tables.iter().map(|(table, _)| alter(table, &age, PURGE_COMMENT)));
+    // ScyllaDB otherwise keeps a tombstone while its partition is in a memtable or the commit log.
+    // The option needs a value.
+    let options = if is_scylladb { "--consider-only-existing-data true " } else { "" };
     lines.extend([
         "# On every server: rewrite the files.".to_owned(),
-        // ScyllaDB keeps a tombstone while any keyspace holds on to an older commit log segment.
-        if is_scylladb { "nodetool flush".to_owned() } else { format!("nodetool flush {z}") },
-        format!("nodetool compact {z}"),
+        format!("nodetool flush {z}"),
+        format!("nodetool compact {options}{z}"),
         "# Once, even after a failure: restore the settings.".to_owned(),
     ]);
     lines.extend(tables.iter().map(|(table, seconds)| alter(table, &seconds.to_string(), "")));
@@ -142,4 +145,21 @@ fn commands(options: &ScyllaOptions, request: &Purge, is_scylladb: bool) -> Vec<
         "# Drain and restart one server at a time, which discards its commit log.".to_owned(),
     );
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::ZoneId;
+
+    use super::*;
+
+    #[test]
+    fn scylladb_repairs_all_files_and_ignores_memtables_when_it_drops_tombstones() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let mut lines = commands(&options, &Purge::new(ZoneId(1), vec![], true, 0), true);
+        lines.retain(|line| line.starts_with("nodetool"));
+        let repair = "nodetool cluster repair --incremental-mode full z_1";
+        let compact = "nodetool compact --consider-only-existing-data true z_1";
+        assert_eq!(lines, [repair, "nodetool flush z_1", compact]);
+    }
 }

@@ -12,7 +12,9 @@ use scylla::value::{CqlValue, Row};
 use serde::{Deserialize, Serialize};
 use store::contract::StoreError;
 
-use super::call::{Failure, classify, has_too_many_tombstones, is_read_failure, read_failed};
+use super::call::{
+    Failure, check_rejection, classify, has_too_many_tombstones, is_read_failure, read_failed,
+};
 use super::handle::Handle;
 use super::routing::Routing;
 use super::slices::Slices;
@@ -163,13 +165,14 @@ impl Handle {
                 Err(error) => error,
             };
             tracing::debug!(%error, range.first, range.width, "scan attempt failed");
+            check_rejection(&error)?;
             if range.width == 0 && has_too_many_tombstones(&error) {
                 range.slices = Some(Slices::all());
                 return Ok(Page { rows: Vec::new(), rest: Some(range) });
             }
             timeouts += u32::from(!is_read_failure(&error));
-            let is_rejected = matches!(classify(&error), Failure::NotApplied { .. });
-            if is_rejected || timeouts > TIMEOUTS_MAX || range.width == 0 {
+            let is_unavailable = matches!(classify(&error), Failure::NotApplied { .. });
+            if is_unavailable || timeouts > TIMEOUTS_MAX || range.width == 0 {
                 return Err(read_failed(statement, &error));
             }
             range.shrink();

@@ -33,6 +33,7 @@ pub use self::region_change::RegionChange;
 use self::servers::Dialect;
 use self::tables::{ExistingTable, TABLES};
 pub(super) use self::tables::{PURGE_COMMENT, row_table_graces};
+use super::call::rejection_reason;
 pub use super::issue::SchemaIssue;
 use super::{ScyllaOptions, datacenters};
 
@@ -45,6 +46,9 @@ const FIRST: i32 = wire::version::FORMAT.cast_signed() * 100;
 /// repeated until it has reconnected, so that this does not fail a command or the start of a node.
 const READ_ATTEMPTS: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Repairs a keyspace with tablets. By default, ScyllaDB skips the files that it has repaired before.
+pub(super) const TABLET_REPAIR: &str = "nodetool cluster repair --incremental-mode full";
 
 const OTHER_FORMAT_FIX: &str = "Use the version of Hearth that wrote the data. To start without \
  it, set another [store] prefix, and give the services new directories, buckets and indexes";
@@ -362,16 +366,15 @@ fn is_disconnected(error: &ExecutionError) -> bool {
 
 fn schema_error(statement: &str, source: ExecutionError) -> SchemaError {
     let statement = statement.to_owned();
+    let Some(reason) = rejection_reason(&source) else {
+        return SchemaError::Cluster { statement, source: source.into() };
+    };
     match source {
         ExecutionError::LastAttemptError(RequestAttemptError::DbError(
             DbError::Unauthorized,
-            reason,
+            _,
         )) => SchemaError::Forbidden { statement, reason },
-        ExecutionError::LastAttemptError(RequestAttemptError::DbError(
-            DbError::ConfigError | DbError::Invalid | DbError::SyntaxError,
-            reason,
-        )) => SchemaError::Rejected { statement, reason },
-        source => SchemaError::Cluster { statement, source: source.into() },
+        _ => SchemaError::Rejected { statement, reason },
     }
 }
 

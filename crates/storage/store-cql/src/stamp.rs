@@ -4,7 +4,7 @@
 //! with the greater bytes if the timestamps are equal. That is the rule that the contract requires
 //! for stamps, so the timestamp is the position itself, with the epoch in the high bits and the
 //! slot in the low bits. These timestamps are unrelated to real time and are all negative. ScyllaDB
-//! rejects timestamps that lie days in the future, and a manual write with a wall-clock timestamp
+//! rejects timestamps over three days in the future, and a manual write with a wall-clock timestamp
 //! overrides all of ours and is visible immediately.
 //!
 //! A table uses these timestamps either for all of its writes or for none.

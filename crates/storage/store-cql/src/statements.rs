@@ -121,8 +121,10 @@ impl Statements {
             control: Control::prepare(session, &ctl).await?,
             write_fence: put("shard_fence", "epoch", FENCE).await?,
             fence: get("shard_fence", "epoch", FENCE).await?,
+            // Every tombstone is later than this timestamp, so no late write restores a trimmed row.
             append: prepare(format!(
-                "UPDATE {z}.shard_log SET frame = ? WHERE {SHARD} AND chunk = ? AND slot = ? AND epoch = ?"
+                "UPDATE {z}.shard_log USING TIMESTAMP 0 SET frame = ? \
+                 WHERE {SHARD} AND chunk = ? AND slot = ? AND epoch = ?"
             ))
             .await?,
             read_log: paged(

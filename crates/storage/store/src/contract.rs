@@ -137,6 +137,13 @@ pub enum StoreError {
         /// The table, and the error of the server or the driver.
         detail: String,
     },
+    /// The database responded, but rejected a statement because of a permission, a limit or its
+    /// schema. A retry fails until that is corrected. Other parts of a write may have taken effect.
+    #[error("the database rejected a statement: {detail}")]
+    Rejected {
+        /// The error of the server or the driver.
+        detail: String,
+    },
     /// No intact copy of an object of cold history could be read. Other rows are not affected.
     #[error("cold history is unavailable: {detail}")]
     ColdUnavailable {
@@ -170,7 +177,7 @@ impl StoreError {
     #[must_use]
     pub fn may_have_written(&self) -> bool {
         match self {
-            Self::Unknown | Self::Closed => true,
+            Self::Unknown | Self::Rejected { .. } | Self::Closed => true,
             Self::Unavailable { .. }
             | Self::ScanFailed { .. }
             | Self::ColdUnavailable { .. }

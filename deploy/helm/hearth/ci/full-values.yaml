@@ -20,7 +20,7 @@ services:
     bucket: [{ zone: eu, region: eu-west, url: "s3://compliance" }]
 core:
   config: { limits: { cached_bytes_per_shard: 268435456 } }
-  egress: [{ ports: [{ port: 9042 }] }]
+  egress: [{ ports: [{ port: 9042 }, { port: 19042 }] }]
   nodeSelector: { pool: chat }
   podLabels: { team: chat }
   podAnnotations: { example.org/owner: chat }

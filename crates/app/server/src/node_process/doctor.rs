@@ -154,9 +154,15 @@ async fn check_founding(
     checks.record(if error.is::<FoundingMismatch>() {
         Check::failed("config", error, doctor::FOUNDING_HINT)
     } else {
-        Check::failed("store", error.context("cannot read the founding record"), STORE_HINT)
+        store_failure(error.context("cannot read the founding record"), STORE_HINT)
     });
     None
+}
+
+fn store_failure(error: anyhow::Error, outage_hint: &str) -> Check {
+    let rejection_hint = "see \"Rejected statements\" in docs/guides/database.md";
+    let hint = if store::is_rejection(&error) { rejection_hint } else { outage_hint };
+    Check::failed("store", error, hint)
 }
 
 /// Reads only this region's copies, because a node has no credentials for the others.
@@ -203,8 +209,7 @@ async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Resu
             results.push(Check::failed("store", detail, hint));
         }
         Err(error) => {
-            let hint = "check that a majority of the servers is up, and the role's permissions";
-            results.push(Check::failed("store", anyhow::Error::from(error), hint));
+            results.push(store_failure(error.into(), "check that a majority of the servers is up"));
         }
     }
     if results.iter().all(|it| it.ok) && !Box::pin(schema.plan()).await?.is_empty() {

@@ -37,7 +37,13 @@ struct HealthState {
     opened: bool,
     /// The current errors, keyed by the operation or shard kind that fails. Empty if all quorums
     /// are available.
-    failing: BTreeMap<String, String>,
+    failing: BTreeMap<String, Problem>,
+}
+
+struct Problem {
+    why: String,
+    /// False if the servers respond, but reject a statement.
+    is_outage: bool,
 }
 
 impl Health {
@@ -46,16 +52,16 @@ impl Health {
         let current = self.state.lock();
         let opening = (!current.opened && current.failing.is_empty())
             .then(|| "store: not connected yet".to_owned());
-        let failing = current.failing.iter().map(|(key, error)| format!("store: {key}: {error}"));
+        let failing = current.failing.iter().map(|(key, it)| format!("store: {key}: {}", it.why));
         opening.into_iter().chain(failing).collect()
     }
 
-    /// Returns whether the last probe of a kind of [shard](probe_shards) has failed.
+    /// Returns whether the last probe of a kind of [shard](probe_shards) has found an outage.
     pub(crate) fn is_failing(&self, kind: &str) -> bool {
-        self.state.lock().failing.contains_key(kind)
+        self.state.lock().failing.get(kind).is_some_and(|problem| problem.is_outage)
     }
 
-    fn set(&self, what: &str, result: Result<(), String>) {
+    fn set(&self, what: &str, result: Result<(), Problem>) {
         let mut current = self.state.lock();
         match result {
             Ok(()) => {
@@ -63,8 +69,11 @@ impl Health {
                     tracing::info!(what, "the store is available again");
                 }
             }
-            Err(why) => {
-                if current.failing.insert(what.to_owned(), why.clone()).is_none() {
+            Err(problem) => {
+                let (why, is_outage) = (problem.why.clone(), problem.is_outage);
+                let previous = current.failing.insert(what.to_owned(), problem);
+                // The store logs rejections itself.
+                if is_outage && previous.is_none_or(|it| !it.is_outage) {
                     tracing::warn!(what, why, "the store is unavailable");
                 }
             }
@@ -168,7 +177,8 @@ pub(crate) async fn open(
                 )));
             }
             Err(OpenFailure::Unavailable(error)) => {
-                health.set("connecting", Err(format!("{error:#}")));
+                health
+                    .set("connecting", Err(Problem { why: format!("{error:#}"), is_outage: true }));
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
@@ -200,6 +210,21 @@ impl OpenFailure {
     fn of_founding(error: anyhow::Error) -> Self {
         error.downcast::<SchemaError>().map_or_else(Self::Permanent, Self::from)
     }
+
+    fn unless_rejected(error: anyhow::Error) -> Self {
+        if is_rejection(&error) { Self::Permanent(error) } else { Self::Unavailable(error) }
+    }
+}
+
+/// Returns whether the servers responded, but rejected a statement.
+pub(super) fn is_rejection(error: &anyhow::Error) -> bool {
+    use SchemaError::{Forbidden, Rejected};
+    matches!(error.downcast_ref(), Some(Forbidden { .. } | Rejected { .. }))
+        || matches!(error.downcast_ref(), Some(StoreError::Rejected { .. }))
+        || matches!(
+            error.downcast_ref(),
+            Some(KeyError::Store { error: StoreError::Rejected { .. }, .. })
+        )
 }
 
 async fn try_to_open(
@@ -234,12 +259,14 @@ async fn try_to_open(
     })?;
     for zone in world.zones_of(options.region) {
         // A node that waits here starts as soon as the restore has finished.
-        backup::status::ensure_restored(&*store, zone).await.map_err(OpenFailure::Unavailable)?;
+        backup::status::ensure_restored(&*store, zone)
+            .await
+            .map_err(OpenFailure::unless_rejected)?;
     }
     let mesh_id = record.save(None).await.map_err(OpenFailure::of_founding)?.mesh_id;
     let store =
         kms::unlock(store, world, options.region, kms).await.map_err(|error| match error {
-            KeyError::Store { .. } => OpenFailure::Unavailable(error.into()),
+            KeyError::Store { .. } => OpenFailure::unless_rejected(error.into()),
             KeyError::Rejected { .. } => OpenFailure::Permanent(error.into()),
         })?;
     Ok(Opened { connection, store, mesh_id })
@@ -358,9 +385,10 @@ pub(crate) async fn watch(
                 Ok(_) => store.write_fence(*shard, Epoch(0)).await,
                 Err(error) => Err(error),
             };
+            let is_outage = !matches!(result, Ok(()) | Err(StoreError::Rejected { .. }));
             metrics::gauge!("hearth_store_available", "kind" => kind.clone())
-                .set(f64::from(u8::from(result.is_ok())));
-            health.set(kind, result.map_err(|error| error.to_string()));
+                .set(u8::from(!is_outage));
+            health.set(kind, result.map_err(|error| Problem { why: error.to_string(), is_outage }));
         }
     }
 }

@@ -115,15 +115,19 @@ impl Schema<'_> {
     }
 
     /// Returns the statements that [`Schema::set_replicas`] executes.
-    #[must_use]
-    pub fn replica_statements(
+    ///
+    /// # Errors
+    /// Fails if the cluster does not respond.
+    pub async fn replica_statements(
         &self,
         zone: ZoneId,
         datacenter: &str,
         replicas: usize,
-    ) -> [String; 2] {
+    ) -> Result<[String; 2], SchemaError> {
         let layout = self.layout(zone, datacenter, replicas);
-        <[String; 2]>::from(keyspaces(self.options, zone)).map(|it| alter_keyspace(&it, &layout))
+        let (ctl, z) = keyspaces(self.options, zone);
+        let (ctl_racks, z_racks) = (self.racks(&ctl).await?, self.racks(&z).await?);
+        Ok([alter_keyspace(&ctl, &layout, &ctl_racks), alter_keyspace(&z, &layout, &z_racks)])
     }
 
     /// Sets the number of the zone's replicas in a datacenter, and waits until all servers know it.
@@ -152,7 +156,7 @@ impl Schema<'_> {
         require_servers()?;
         self.check_distance(zone, &self.layout(zone, datacenter, replicas), 1).await?;
         let dialect = self.dialect().await?;
-        for statement in self.replica_statements(zone, datacenter, replicas) {
+        for statement in Box::pin(self.replica_statements(zone, datacenter, replicas)).await? {
             Box::pin(self.change(dialect, &statement)).await?;
         }
         require_servers()

@@ -8,7 +8,7 @@ use scylla::value::CqlTimestamp;
 use wire::ZoneId;
 
 use super::replication::parse_copies;
-use super::{Dialect, Schema, SchemaError, SchemaIssue, keyspaces};
+use super::{Dialect, Schema, SchemaError, SchemaIssue, TABLET_REPAIR, keyspaces};
 
 /// The options of a repair that includes all rows, all replicas and unfinished conditional writes.
 const FULL_REPAIR: [(&str, &str); 8] = [
@@ -108,9 +108,7 @@ fn commands(dialect: Dialect, (ctl, z): (String, String)) -> [String; 2] {
     };
     // `nodetool repair` skips keyspaces that use tablets.
     let tablets = |keyspace: &str| {
-        format!(
-            "nodetool cluster repair {keyspace} # on one server, once no tablet is being rebuilt"
-        )
+        format!("{TABLET_REPAIR} {keyspace} # on one server, once no tablet is being rebuilt")
     };
     match dialect {
         Dialect::Cassandra => [everywhere("--full -pr", &ctl), everywhere("--full -pr", &z)],
@@ -157,8 +155,8 @@ mod tests {
     fn keyspaces_with_tablets_get_a_cluster_repair() {
         for tablets_enforced in [false, true] {
             let [ctl, z] = commands(Dialect::Scylla { tablets_enforced }, ("c".into(), "z".into()));
-            assert_eq!(ctl.starts_with("nodetool cluster repair c "), tablets_enforced);
-            assert!(z.starts_with("nodetool cluster repair z "));
+            assert_eq!(ctl.starts_with(&format!("{TABLET_REPAIR} c ")), tablets_enforced);
+            assert!(z.starts_with("nodetool cluster repair --incremental-mode full z "));
         }
     }
 }

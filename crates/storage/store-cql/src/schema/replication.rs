@@ -3,16 +3,21 @@
 //! A suggested fix never removes a replica, because the configuration may be the part that is
 //! wrong.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wire::{RegionId, ZoneId};
 
-use super::{Dialect, Schema, SchemaError, SchemaIssue, keyspaces, missing, zone_datacenters};
+use super::{Dialect, Schema, SchemaError, SchemaIssue, TABLET_REPAIR};
+use super::{keyspaces, missing, zone_datacenters};
 
 const STRATEGY: &str = "org.apache.cassandra.locator.NetworkTopologyStrategy";
 
 /// Replication factor by datacenter.
 pub(super) type Copies = BTreeMap<String, usize>;
+
+/// The racks of each datacenter, starting with those that hold replicas. Empty unless the keyspace
+/// has rack lists, for which ScyllaDB rejects a different numeric replication factor.
+pub(super) type Racks = BTreeMap<String, Vec<String>>;
 
 impl Schema<'_> {
     /// Returns each keyspace of a zone that is replicated to a datacenter outside the zone, with
@@ -49,6 +54,21 @@ impl Schema<'_> {
         Ok(found.into_iter().next().map(|(settings,)| settings))
     }
 
+    pub(super) async fn racks(&self, keyspace: &str) -> Result<Racks, SchemaError> {
+        let query = format!(
+            "SELECT replication_v2 FROM system_schema.keyspaces WHERE keyspace_name = '{keyspace}'"
+        );
+        let settings = match self.read::<(Option<BTreeMap<String, String>>,)>(&query).await {
+            // Only ScyllaDB 2026.1 and later have this column.
+            Err(SchemaError::Rejected { .. }) => None,
+            rows => rows?.pop().and_then(|(settings,)| settings),
+        };
+        let state = self.session.get_cluster_state();
+        let nodes = state.get_nodes_info().iter();
+        let servers = nodes.filter_map(|node| node.datacenter.clone().zip(node.rack.clone()));
+        Ok(settings.map_or_else(Racks::new, |settings| parse_racks(&settings, servers.collect())))
+    }
+
     pub(super) async fn check_replication(
         &self,
         dialect: Dialect,
@@ -58,6 +78,7 @@ impl Schema<'_> {
         let Some(mut actual) = self.replication(keyspace).await? else {
             return Ok(Some(missing(format!("keyspace {keyspace} does not exist"))));
         };
+        let racks = Box::pin(self.racks(keyspace)).await?;
         let keyspace = format!("keyspace {keyspace} of zone {}", zone.0);
         let class = actual.remove("class").unwrap_or_default();
         if class != STRATEGY {
@@ -89,7 +110,7 @@ impl Schema<'_> {
             }
             actual.remove(&change.datacenter);
         }
-        Ok(difference(dialect, &keyspace, &actual, &configured))
+        Ok(difference(dialect, &keyspace, &actual, &configured, &racks))
     }
 
     pub(super) fn configured_copies(&self, zone: ZoneId) -> Copies {
@@ -104,10 +125,33 @@ pub(super) fn parse_copies(settings: BTreeMap<String, String>) -> Copies {
     listed.map(|(datacenter, copies)| (datacenter, copies.parse().unwrap_or_default())).collect()
 }
 
-pub(super) fn alter_keyspace(name: &str, copies: &Copies) -> String {
+/// `settings` has the key `DC:INDEX` for each listed rack, and `DC` for a numeric factor. `servers`
+/// has the datacenter and rack of each server.
+fn parse_racks(settings: &BTreeMap<String, String>, servers: BTreeSet<(String, String)>) -> Racks {
+    let listed = settings.iter().filter(|(_, rack)| !rack.is_empty());
+    let listed =
+        listed.filter_map(|(key, rack)| Some((key.split_once(':')?.0.to_owned(), rack.clone())));
+    let mut racks = Racks::new();
+    for (datacenter, rack) in listed.chain(servers).filter(|(it, _)| !settings.contains_key(it)) {
+        let known = racks.entry(datacenter).or_default();
+        if !known.contains(&rack) {
+            known.push(rack);
+        }
+    }
+    racks
+}
+
+pub(super) fn alter_keyspace(name: &str, copies: &Copies, racks: &Racks) -> String {
+    let entry = |(datacenter, &n): (&String, &usize)| {
+        // With too few racks, the number makes the server report that.
+        match racks.get(datacenter).and_then(|racks| racks.get(..n)) {
+            Some(racks) if n > 0 => format!("'{datacenter}': ['{}']", racks.join("', '")),
+            _ => format!("'{datacenter}': {n}"),
+        }
+    };
     format!(
         "ALTER KEYSPACE {name} WITH replication = {{'class': 'NetworkTopologyStrategy', {}}}",
-        format_copies(copies)
+        copies.iter().map(entry).collect::<Vec<_>>().join(", ")
     )
 }
 
@@ -116,6 +160,7 @@ fn difference(
     keyspace: &str,
     actual: &Copies,
     configured: &Copies,
+    racks: &Racks,
 ) -> Option<SchemaIssue> {
     if actual == configured {
         return None;
@@ -137,12 +182,14 @@ fn difference(
         let name = keyspace.split(' ').nth(1).unwrap_or_default();
         let statements: Vec<_> = replication_steps(dialect, actual, configured)
             .iter()
-            .map(|copies| alter_keyspace(name, copies))
+            .map(|copies| alter_keyspace(name, copies, racks))
             .collect();
         let repair = match dialect {
-            Dialect::Cassandra => "nodetool repair --full on every server",
+            Dialect::Cassandra => "nodetool repair --full on every server".to_owned(),
             // `nodetool repair` skips keyspaces that use tablets.
-            Dialect::Scylla { .. } => "nodetool repair on every server and nodetool cluster repair",
+            Dialect::Scylla { .. } => {
+                format!("nodetool repair on every server and {TABLET_REPAIR}")
+            }
         };
         format!(
             "{match_existing}. Or, to add copies: stop all cores, run {}, run {repair}, and \
@@ -186,8 +233,14 @@ mod tests {
         let copies = |entries: &[(&str, usize)]| -> Copies {
             entries.iter().map(|(name, copies)| ((*name).to_owned(), *copies)).collect()
         };
-        difference(dialect, "keyspace z_1 of zone 1", &copies(actual), &copies(configured))
-            .map(|issue| issue.hint)
+        difference(
+            dialect,
+            "keyspace z_1 of zone 1",
+            &copies(actual),
+            &copies(configured),
+            &Racks::new(),
+        )
+        .map(|issue| issue.hint)
     }
 
     #[test]
@@ -202,6 +255,17 @@ mod tests {
         assert!(more.contains("ALTER KEYSPACE z_1 WITH") && more.contains("'dc2': 3"), "{more}");
         let wider = hint(Dialect::Cassandra, &actual[..1], &actual).unwrap();
         assert!(wider.contains("regions.md") && !wider.contains("ALTER"), "{wider}");
+    }
+
+    #[test]
+    fn a_keyspace_with_rack_lists_keeps_its_racks_and_gains_unused_ones() {
+        let pair = |(a, b): (&str, &str)| (a.to_owned(), b.to_owned());
+        let settings = [("class", STRATEGY), ("a:0", "r2"), ("b", "1")].map(pair).into();
+        let servers = [("a", "r1"), ("a", "r2"), ("b", "r1"), ("c", "r1"), ("d", "r1")];
+        let racks = parse_racks(&settings, servers.map(pair).into());
+        let copies = [("a", 2), ("b", 1), ("c", 1), ("d", 0)].map(|(dc, n)| (dc.to_owned(), n));
+        let alter = alter_keyspace("k", &copies.into(), &racks);
+        assert!(alter.ends_with("'a': ['r2', 'r1'], 'b': 1, 'c': ['r1'], 'd': 0}"), "{alter}");
     }
 
     #[test]

@@ -205,7 +205,7 @@ pub(super) const TABLES: &[Table] = &[
         "shard_fence",
         "home int, class tinyint, grp int, n int, epoch bigint, PRIMARY KEY ((home, class, grp), n)",
     ),
-    // The write timestamp is the wall-clock time. A row is only ever written with the same content.
+    // The write timestamp is 0, because a row is only ever written with the same content.
     // The rows must have no TTL: until they are projected, they are the only copy of their changes.
     table(
         LOG,
