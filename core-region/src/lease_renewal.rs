@@ -11,6 +11,7 @@ use conversation::shard::{Incarnation, Nonce, Renewal, Timing};
 use store::{CoreKey, Store, StoreError};
 use tasks::Tasks;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use topology::World;
 use topology::world::Zone;
 use wire::{NodeId, NodeRole, ZoneId};
@@ -19,6 +20,8 @@ use crate::clock;
 
 /// Delay before retrying an operation whose outcome is unknown.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// Minimum interval between two warnings about failed renewals.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TimedLease {
@@ -109,6 +112,7 @@ impl LeaseRenewer {
 
     async fn renew_until_revoked(&self, incarnation: Nonce) -> LeaseRevoked {
         let mut renewal = Renewal::new(incarnation, self.timing);
+        let mut next_warning = Instant::now();
         loop {
             let next = match renewal.next(clock::now()) {
                 Ok(next) => next,
@@ -120,7 +124,10 @@ impl LeaseRenewer {
                     continue;
                 }
                 step => self.perform(step).await.unwrap_or_else(|error| {
-                    tracing::debug!(%error, zone = self.zone.0, "timed lease: outcome unknown, retrying");
+                    if error != StoreError::Closed && Instant::now() >= next_warning {
+                        next_warning = Instant::now() + WARNING_INTERVAL;
+                        tracing::warn!(%error, zone = self.zone.0, "failed to renew the timed lease, retrying");
+                    }
                     RenewalResult::Unknown
                 }),
             };

@@ -263,6 +263,23 @@ groups:
           summary: One more store failure stops {{ $labels.durability }} conversations of zone {{ $labels.zone }}
           runbook_url: docs/runbooks/store-redundancy-lost.md
 
+      # The window keeps a jump of a few seconds visible.
+      - alert: HearthStoreClockSkewed
+        expr: max by (datacenter) (max_over_time(hearth_store_clock_skew_seconds[5m])) > 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of a store server in {{ $labels.datacenter }} differs from the others
+          runbook_url: docs/runbooks/store-clock-skewed.md
+
+      - alert: HearthStoreClockSkewed
+        expr: max by (region) (hearth_store_leases_blocked) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Nodes in {{ $labels.region }} cannot write leases, probably because a store server's clock was ahead
+          runbook_url: docs/runbooks/store-clock-skewed.md
+
       - alert: HearthDiskSpaceLow
         expr: hearth_disk_free_bytes / hearth_disk_size_bytes < 0.1
         for: 10m

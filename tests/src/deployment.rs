@@ -69,7 +69,7 @@ pub struct Deployment {
     servers: Servers,
     dir: PathBuf,
     /// Prefix of the deployment's keyspaces.
-    prefix: String,
+    pub prefix: String,
 }
 
 /// State shared by the tests in this binary.

@@ -54,6 +54,31 @@ tests:
               summary: One more store failure stops region conversations of zone global
               runbook_url: docs/runbooks/store-redundancy-lost.md
 
+  - name: a brief jump of a server's clock warns, and blocked leases page
+    interval: 1m
+    input_series:
+      - series: hearth_store_clock_skew_seconds{region="eu",datacenter="dc3"}
+        values: 0.2x9 30 0x20
+      - series: hearth_store_leases_blocked{region="us"}
+        values: 0x19 1x10
+    alert_rule_test:
+      - {alertname: HearthStoreClockSkewed, eval_time: 9m, exp_alerts: []}
+      - alertname: HearthStoreClockSkewed
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, datacenter: dc3}
+            exp_annotations:
+              summary: The clock of a store server in dc3 differs from the others
+              runbook_url: docs/runbooks/store-clock-skewed.md
+      - {alertname: HearthStoreClockSkewed, eval_time: 20m, exp_alerts: []}
+      - alertname: HearthStoreClockSkewed
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: us}
+            exp_annotations:
+              summary: Nodes in us cannot write leases, probably because a store server's clock was ahead
+              runbook_url: docs/runbooks/store-clock-skewed.md
+
   - name: a disk warns below 10 % and pages below 3 %
     interval: 1m
     input_series:

@@ -5,13 +5,13 @@
 //! cluster instead. An existing cluster is never stopped or paused.
 //!
 //! The servers accept mutual TLS on one port and plaintext connections on another. Both require a
-//! password.
+//! password, and the test user is subject to ScyllaDB's limits.
 
 mod maintenance;
 mod replicas;
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -33,6 +33,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(240);
 const CQL_PORT: u16 = 9042;
 /// TLS-only port of the servers started by this crate.
 const TLS_PORT: u16 = 9142;
+/// The files of [`Node::set_clock_ahead`], in a node's directory.
+const CLOCK_LIBRARY: &str = "clock.so";
+const CLOCK_OFFSET: &str = "clock-offset";
 /// Initial tokens, one per region. The first three are spaced evenly around the ring.
 const TOKENS: [i64; 4] = [i64::MIN, -3_074_457_345_618_258_603, 3_074_457_345_618_258_602, 0];
 
@@ -308,6 +311,22 @@ impl Node {
         assert!(managed.process().replace(process).is_none(), "the node is already running");
     }
 
+    /// Sets the wall clock this far ahead. The first call takes effect at the next start.
+    pub fn set_clock_ahead(&self, seconds: i64) {
+        let home = &self.managed().home;
+        if !home.join(CLOCK_LIBRARY).exists() {
+            let mut cc = Command::new("cc");
+            cc.args(["-shared", "-fPIC"]).arg(template_dir().join("clock.c"));
+            let status = cc.arg("-o").arg(home.join(CLOCK_LIBRARY)).status();
+            assert!(status.is_ok_and(|status| status.success()), "failed to compile clock.c");
+        }
+        // The server has mapped this file.
+        let file =
+            File::options().create(true).write(true).truncate(false).open(home.join(CLOCK_OFFSET));
+        file.and_then(|mut file| file.write_all(&seconds.to_ne_bytes()))
+            .expect("the file is writable");
+    }
+
     fn is_alive(&self) -> bool {
         let Some(managed) = &self.managed else { return true };
         managed
@@ -350,6 +369,10 @@ impl ManagedNode {
         // Dozens of runnable threads in each server would starve the heartbeats of the nodes.
         let mut java = self.hosts.command(self.region, "nice");
         java.args(["-n", if self.is_crowded { "10" } else { "0" }, "java"]);
+        if home.join(CLOCK_LIBRARY).exists() {
+            java.env("LD_PRELOAD", home.join(CLOCK_LIBRARY));
+            java.env("CLOCK_OFFSET", home.join(CLOCK_OFFSET));
+        }
         // Start with a small heap, because Cassandra locks all of it into memory when run as root.
         java.args(["-Xms64m", "-Xmx256m", "-XX:MaxDirectMemorySize=256m", "-Xss512k"]);
         // These options give the fastest startup on few cores.

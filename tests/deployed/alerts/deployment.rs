@@ -15,11 +15,11 @@ use super::monitor::{FAST, Monitor, target};
 const RESTART_SPEEDUP: u64 = 6;
 /// Recovery from an outage saturates a small machine. At this speedup, a scrape may take 3 s before
 /// its node counts as down.
-const OUTAGE_SPEEDUP: u64 = 20;
+pub(super) const OUTAGE_SPEEDUP: u64 = 20;
 /// Cassandra misses the latency objective until the JVM has warmed up.
 const WARM_UP_MESSAGES: usize = 500;
 
-async fn monitor(deployment: &Deployment, speedup: u64) -> Option<Monitor> {
+pub(super) async fn monitor(deployment: &Deployment, speedup: u64) -> Option<Monitor> {
     let targets = deployment.nodes.iter().map(|node| {
         let (region, role) = (REGIONS[node.region - 1], node.name.split('/').nth(1));
         target(&node.admin(), json!({"region": region, "role": role, "instance": node.name}))

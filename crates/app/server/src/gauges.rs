@@ -86,6 +86,10 @@ pub(crate) fn certificate_expiry(certificate: &'static str) -> metrics::Gauge {
     metrics::gauge!("hearth_certificate_expiry_seconds", "certificate" => certificate)
 }
 
+pub(crate) fn store_clock_skew(datacenter: String) -> metrics::Gauge {
+    metrics::gauge!("hearth_store_clock_skew_seconds", "datacenter" => datacenter)
+}
+
 pub(crate) fn store_redundant(zone: &Zone, durability: Durability) -> metrics::Gauge {
     let (zone, durability) = (zone.name.clone(), durability.to_string());
     metrics::gauge!("hearth_store_redundant", "zone" => zone, "durability" => durability)

@@ -417,6 +417,12 @@ impl Process {
             Arc::clone(&shared.outages),
         );
         shared.tasks.spawn_until_stop("datacenters", datacenters);
+        let clocks = outages::watch_store_clocks(
+            connection.clone(),
+            store::datacenters_in_use(config, &context.world),
+            Arc::clone(&shared.outages),
+        );
+        shared.tasks.spawn_until_stop("store clocks", clocks);
         let founding = Arc::new(crate::founding::cluster::Writer {
             cluster: connection.clone(),
             world: Arc::clone(&context.world),

@@ -24,12 +24,15 @@ use wire::{Epoch, Era, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use self::columns::{fence_mode_code, forks_value};
 use super::call::{Failure, check_rejection, classify, unavailable};
+use super::clocks::SKEW_MAX;
 use super::handle::{Handle, shard_key, shard_values};
 use super::routing::{self, Routing};
 
 /// A conditional write that is still in doubt after this time fails with an unknown outcome.
 /// Contending claims may time out and restart several times.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A write counts as blocked if this many attempts in a row failed while its row was readable.
+const BLOCKED_ATTEMPTS_MIN: u32 = 3;
 /// Range of the random delay between attempts, which keeps contending claimants from colliding
 /// again.
 const BACKOFF_MS: std::ops::Range<u64> = 20..250;
@@ -325,6 +328,7 @@ impl Handle {
         write.set_is_idempotent(false);
         let mut first_sent = None;
         let mut outcome_unknown = false;
+        let mut unchanged_reads = 0;
         loop {
             let permit = self
                 .scylla
@@ -350,12 +354,28 @@ impl Handle {
                     StoreError::Unknown
                 }
             };
-            if outcome_unknown && let Ok(Some(cas)) = check_outcome().await {
-                return Ok(cas);
-            }
-            if started.elapsed() >= RESOLVE_TIMEOUT || !outcome_unknown {
+            if !outcome_unknown {
                 return Err(error);
             }
+            let checked = check_outcome().await;
+            if let Ok(Some(cas)) = checked {
+                return Ok(cas);
+            }
+            unchanged_reads = if checked.is_ok() { unchanged_reads + 1 } else { 0 };
+            if started.elapsed() >= RESOLVE_TIMEOUT {
+                if unchanged_reads >= BLOCKED_ATTEMPTS_MIN {
+                    *self.scylla.blocked_at.lock() = Some(Instant::now());
+                }
+                return Err(error);
+            }
+            // A server's clock can block writes to a row that is still readable.
+            let may_be_blocked = checked.is_ok() && started.elapsed() >= SKEW_MAX;
+            let coordinator = if may_be_blocked {
+                Box::pin(self.scylla.latest_coordinator()).await
+            } else {
+                None
+            };
+            write.set_load_balancing_policy(coordinator);
             back_off().await;
         }
     }

@@ -8,6 +8,7 @@
 //! | [`schema`] | the versioned keyspaces and tables of each zone, and the required server settings |
 //! | [`scratch`] | temporary keyspaces for running the conformance suite on any cluster |
 //! | [`datacenters`] | the cluster's datacenters and the remaining redundancy |
+//! | [`clocks`] | differences between the servers' clocks, which can block conditional writes |
 //! | `statements` | all statements, prepared when a handle is opened |
 //! | `routing` | consistency level and coordinators of an operation, by durability |
 //! | `outages` | tracks replicas that have stopped confirming writes |
@@ -42,6 +43,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod access;
+pub mod clocks;
 pub mod datacenters;
 pub mod schema;
 pub mod scratch;
@@ -72,12 +74,14 @@ mod window;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use scylla::client::PoolSize;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::errors::{NewSessionError, PrepareError};
 use smol_str::SmolStr;
 use store::contract::Store;
+use tokio::time::Instant;
 use wire::{Durability, RegionId, ZoneId};
 
 use access::{Access, AccessError, Credentials};
@@ -253,6 +257,8 @@ pub struct Scylla {
     revocations: Arc<cores::Revocations>,
     outages: Arc<Outages>,
     sender_budgets: Arc<senders::Budgets>,
+    /// See [`Scylla::has_blocked_leases`].
+    blocked_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Scylla {
@@ -282,6 +288,7 @@ impl Scylla {
             revocations: Arc::default(),
             outages: Arc::default(),
             sender_budgets: Arc::default(),
+            blocked_at: Arc::default(),
         })
     }
 

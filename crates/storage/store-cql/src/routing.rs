@@ -7,7 +7,9 @@ use std::time::Duration;
 use scylla::client::execution_profile::{
     ExecutionProfile, ExecutionProfileBuilder, ExecutionProfileHandle,
 };
-use scylla::policies::load_balancing::DefaultPolicy;
+use scylla::cluster::Node;
+use scylla::policies::load_balancing::{DefaultPolicy, LoadBalancingPolicy};
+use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancingPolicy};
 use scylla::policies::retry::FallthroughRetryPolicy;
 use scylla::statement::{Consistency, SerialConsistency};
 use store::contract::StoreError;
@@ -100,6 +102,11 @@ impl Profiles {
             serial: labeled("serial", builder(local_dc, true, Consistency::Serial).build()),
         }
     }
+}
+
+/// Returns a policy that makes this server the only coordinator.
+pub(super) fn only(node: &Arc<Node>) -> Arc<dyn LoadBalancingPolicy> {
+    SingleTargetLoadBalancingPolicy::new(NodeIdentifier::Node(Arc::clone(node)), None)
 }
 
 /// The execution profile and quorum size of one request.

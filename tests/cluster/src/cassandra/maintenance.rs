@@ -1,6 +1,7 @@
 //! Runs an operator's `nodetool` and CQL commands.
 
 use std::net::TcpListener;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -32,6 +33,14 @@ impl Node {
 
     /// Like [`Node::nodetool`], and returns its standard output.
     pub fn nodetool_output(&self, arguments: &str) -> String {
+        let output = self.nodetool_command(arguments).output().expect("failed to run java");
+        assert!(output.status.success(), "nodetool {arguments}: {output:?}\n{}", self.log_tail());
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Returns a command that runs `nodetool` with these arguments.
+    #[must_use]
+    pub fn nodetool_command(&self, arguments: &str) -> Command {
         let managed = self.managed();
         let port = managed.jmx_port.expect("the cluster was started for maintenance");
         let mut java = managed.hosts.command(managed.region, "java");
@@ -41,9 +50,7 @@ impl Node {
         java.arg(format!("-Duser.home={}", managed.home.display()));
         java.arg("-cp").arg(managed.jars.join("*")).arg("org.apache.cassandra.tools.NodeTool");
         java.args(["-h", "127.0.0.1", "-p", &port.to_string()]).args(arguments.split(' '));
-        let output = java.output().expect("failed to run java");
-        assert!(output.status.success(), "nodetool {arguments}: {output:?}\n{}", self.log_tail());
-        String::from_utf8_lossy(&output.stdout).into_owned()
+        java
     }
 }
 

@@ -44,6 +44,7 @@ impl LocalWorld {
         for region in &world.regions {
             metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => region.name.clone())
                 .set(u8::from(replica::is_open(store, region.id)));
+            drop(gauges::store_clock_skew(region.name.clone()));
         }
         for zone in &world.zones {
             let spare = gauges::spare_replicas(zone, &replicas);

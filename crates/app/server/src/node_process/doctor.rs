@@ -12,6 +12,7 @@ use mesh::Prober;
 use net::OsNet;
 use serde::Deserialize;
 use service::Egress;
+use store_cql::clocks::{BLOCKED_LEASES, Clock};
 use topology::world::Zone;
 use topology::{FoundingMismatch, MeshId};
 use wire::NodeRole;
@@ -109,6 +110,7 @@ async fn check_readiness(mut admin: SocketAddr) -> anyhow::Result<String> {
         serde_json::from_slice(&body).with_context(|| format!("{url} is not a Hearth node"))?;
     let reasons = reasons.join(", ");
     ensure!(ready, "not ready: {reasons}");
+    ensure!(!reasons.contains(BLOCKED_LEASES), "ready, but {reasons}");
     Ok(if reasons.is_empty() { "ready".to_owned() } else { format!("ready, but {reasons}") })
 }
 
@@ -216,5 +218,9 @@ async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Resu
         let hint = "run `hearth admin schema apply`";
         results.push(Check::failed("store", "a schema migration is pending", hint));
     }
+    let hint = "see docs/runbooks/store-clock-skewed.md";
+    let clocks = Box::pin(connection.clocks()).await;
+    let skewed = clocks.iter().filter_map(Clock::problem);
+    results.extend(skewed.map(|problem| Check::failed("clocks", problem, hint)));
     Ok(results)
 }

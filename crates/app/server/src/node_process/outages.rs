@@ -1,5 +1,5 @@
-//! Detects outages from this node's point of view: a lost region, a lost store datacenter, or lost
-//! store redundancy.
+//! Detects outages from this node's point of view: a lost region, a lost store datacenter, lost
+//! store redundancy, or store clocks that disagree.
 //!
 //! Both the start and the end of an outage are logged at WARN, so that a log of warnings shows
 //! both. Each monitored resource has a gauge from startup, which is 1 while the resource is
@@ -12,6 +12,7 @@ use std::time::Duration;
 use metrics::Gauge;
 use parking_lot::Mutex;
 use store_cql::Scylla;
+use store_cql::clocks::{BLOCKED_LEASES, Clock};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use topology::Addresses;
@@ -19,6 +20,7 @@ use topology::World;
 use wire::{Durability, RegionId, ZoneId};
 
 use crate::assembly::Node;
+use crate::gauges;
 
 /// Interval between checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -26,6 +28,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const LOST_AFTER: Duration = Duration::from_secs(3);
 /// Time allowed after startup for a resource to become reachable for the first time.
 const START_GRACE: Duration = Duration::from_secs(30);
+/// Interval between comparisons of the store's clocks, and between warnings while they disagree.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(2);
+const CLOCK_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The current outages, as warnings for `/readyz`.
 #[derive(Default)]
@@ -34,6 +39,12 @@ pub(super) struct Outages(Mutex<BTreeSet<String>>);
 impl Outages {
     pub(super) fn warnings(&self) -> Vec<String> {
         self.0.lock().iter().cloned().collect()
+    }
+
+    fn replace(&self, old: &[String], new: &[String]) {
+        let mut warnings = self.0.lock();
+        warnings.retain(|warning| !old.contains(warning));
+        warnings.extend(new.iter().cloned());
     }
 }
 
@@ -171,6 +182,39 @@ pub(super) async fn watch_store(
         }
     };
     poll(check).await;
+}
+
+/// Monitors the clocks of the store's servers, and their effect on leases.
+pub(super) async fn watch_store_clocks(
+    store: Scylla,
+    datacenters: Vec<String>,
+    outages: Arc<Outages>,
+) {
+    let (mut reported, mut warned_at) = (Vec::new(), Instant::now());
+    loop {
+        let (clocks, is_blocked) = (store.clocks().await, store.has_blocked_leases());
+        for name in &datacenters {
+            let own = clocks.iter().filter(|clock| clock.datacenter() == name);
+            let skew = own.map(|clock| clock.offset_secs.abs()).fold(0.0, f64::max);
+            gauges::store_clock_skew(name.clone()).set(skew);
+        }
+        metrics::gauge!("hearth_store_leases_blocked").set(u8::from(is_blocked));
+        let problems = clocks.iter().filter_map(Clock::problem);
+        let problems = problems.chain(is_blocked.then(|| BLOCKED_LEASES.to_owned()));
+        let problems: Vec<_> = problems.map(|problem| format!("store: {problem}")).collect();
+        if problems.is_empty() && !reported.is_empty() {
+            tracing::warn!("the clocks of the store agree again");
+        }
+        if problems.len() > reported.len() || warned_at.elapsed() >= CLOCK_WARNING_INTERVAL {
+            warned_at = Instant::now();
+            for problem in &problems {
+                tracing::warn!(problem, "the clocks of the store disagree, which delays leases");
+            }
+        }
+        outages.replace(&reported, &problems);
+        reported = problems;
+        tokio::time::sleep(CLOCK_INTERVAL).await;
+    }
 }
 
 async fn poll(mut check: impl FnMut(Instant)) {

@@ -28,6 +28,7 @@ impl Process {
             drop(gauges::store_available(kind));
         }
         for name in store::datacenters_in_use(config, world) {
+            drop(gauges::store_clock_skew(name.clone()));
             drop(metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => name));
         }
         // Invalid options are reported when the store is opened.

@@ -7,12 +7,12 @@
 //! does not know. One that removes something may follow a release later. It deletes the rows of the
 //! versions that it breaks, and programs that know no later version then reject the zone.
 
-use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancingPolicy};
 use scylla::statement::Statement;
 use wire::ZoneId;
 
 use super::{Dialect, FIRST, RETRY_PAUSE, Schema, SchemaError, Step, keyspaces, schema_error};
 use crate::ScyllaOptions;
+use crate::routing::only;
 
 pub(super) type Migration = fn(&ScyllaOptions, Dialect, ZoneId) -> Vec<String>;
 
@@ -85,9 +85,7 @@ impl Schema<'_> {
         let reachable = state.get_nodes_info().iter().filter(|node| node.is_connected());
         let first = reachable.min_by_key(|node| node.host_id);
         if let (Dialect::Cassandra, Some(node)) = (dialect, first) {
-            let target = NodeIdentifier::Node(node.clone());
-            let policy = SingleTargetLoadBalancingPolicy::new(target, None);
-            statement.set_load_balancing_policy(Some(policy));
+            statement.set_load_balancing_policy(Some(only(node)));
         }
         let result = self.session.query_unpaged(statement, ()).await;
         result.map_err(|source| schema_error(text, source))?;

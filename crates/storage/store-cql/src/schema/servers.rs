@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use scylla::cluster::Node;
-use scylla::policies::load_balancing::{NodeIdentifier, SingleTargetLoadBalancingPolicy};
 use scylla::statement::{Consistency, Statement};
 
 use super::{Schema, SchemaError, SchemaIssue};
+use crate::routing::only;
 
 const SCYLLA_SETTINGS: &str = "SELECT name, value FROM system.config";
 const CASSANDRA_SETTINGS: &str = "SELECT name, value FROM system_views.settings";
@@ -110,9 +110,7 @@ impl Schema<'_> {
         let mut servers = Vec::new();
         for node in state.get_nodes_info().iter().filter(|node| node.is_connected()) {
             let mut statement = Statement::new(query);
-            let single_target =
-                SingleTargetLoadBalancingPolicy::new(NodeIdentifier::Node(node.clone()), None);
-            statement.set_load_balancing_policy(Some(single_target));
+            statement.set_load_balancing_policy(Some(only(node)));
             statement.set_consistency(Consistency::One);
             let rows = self.read_with::<(String, Option<String>)>(statement, query).await?;
             servers.push((node.clone(), Settings(rows.into_iter().collect())));
