@@ -12,6 +12,7 @@ use mesh::Prober;
 use net::OsNet;
 use serde::Deserialize;
 use service::Egress;
+use store_cql::clocks::{BLOCKED_LEASES, Clock};
 use topology::world::Zone;
 use topology::{FoundingMismatch, MeshId};
 use wire::NodeRole;
@@ -109,6 +110,7 @@ async fn check_readiness(mut admin: SocketAddr) -> anyhow::Result<String> {
         serde_json::from_slice(&body).with_context(|| format!("{url} is not a Hearth node"))?;
     let reasons = reasons.join(", ");
     ensure!(ready, "not ready: {reasons}");
+    ensure!(!reasons.contains(BLOCKED_LEASES), "ready, but {reasons}");
     Ok(if reasons.is_empty() { "ready".to_owned() } else { format!("ready, but {reasons}") })
 }
 
@@ -154,9 +156,15 @@ async fn check_founding(
     checks.record(if error.is::<FoundingMismatch>() {
         Check::failed("config", error, doctor::FOUNDING_HINT)
     } else {
-        Check::failed("store", error.context("cannot read the founding record"), STORE_HINT)
+        store_failure(error.context("cannot read the founding record"), STORE_HINT)
     });
     None
+}
+
+fn store_failure(error: anyhow::Error, outage_hint: &str) -> Check {
+    let rejection_hint = "see \"Rejected statements\" in docs/guides/database.md";
+    let hint = if store::is_rejection(&error) { rejection_hint } else { outage_hint };
+    Check::failed("store", error, hint)
 }
 
 /// Reads only this region's copies, because a node has no credentials for the others.
@@ -203,13 +211,16 @@ async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Resu
             results.push(Check::failed("store", detail, hint));
         }
         Err(error) => {
-            let hint = "check that a majority of the servers is up, and the role's permissions";
-            results.push(Check::failed("store", anyhow::Error::from(error), hint));
+            results.push(store_failure(error.into(), "check that a majority of the servers is up"));
         }
     }
     if results.iter().all(|it| it.ok) && !Box::pin(schema.plan()).await?.is_empty() {
         let hint = "run `hearth admin schema apply`";
         results.push(Check::failed("store", "a schema migration is pending", hint));
     }
+    let hint = "see docs/runbooks/store-clock-skewed.md";
+    let clocks = Box::pin(connection.clocks()).await;
+    let skewed = clocks.iter().filter_map(Clock::problem);
+    results.extend(skewed.map(|problem| Check::failed("clocks", problem, hint)));
     Ok(results)
 }
