@@ -161,8 +161,10 @@ impl Gossip {
                 self.suspect();
             }
             Event::Left { peer, incarnation } => {
-                let left =
-                    |member: &Member| member.node == peer && member.incarnation <= incarnation;
+                let left = |member: &Member| {
+                    member.node == peer
+                        && (member.incarnation < incarnation || member.started_as(incarnation))
+                };
                 self.pools.iter_mut().for_each(|pool| pool.declare_down(left));
             }
             Event::Leave(_) => self.leave(),

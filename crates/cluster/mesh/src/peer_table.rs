@@ -260,7 +260,7 @@ impl PeerTable {
         drop(peers);
         self.notify_change();
         match replaced {
-            Some(dead) if dead.incarnation < link.incarnation || lost == Some(dead.id) => {
+            Some(dead) if dead.incarnation != link.incarnation || lost == Some(dead.id) => {
                 Installed::ReplacedDead(dead)
             }
             replaced => Installed::Active(replaced),
@@ -446,6 +446,7 @@ struct LinkPriority {
     id: u64,
     incarnation: u64,
     dialled_by_smaller: bool,
+    is_healthy: bool,
 }
 
 impl LinkPriority {
@@ -454,16 +455,18 @@ impl LinkPriority {
             id: link.id,
             incarnation: link.incarnation,
             dialled_by_smaller: link.dialled_by_smaller,
+            is_healthy: link.is_healthy(),
         }
     }
 }
 
-/// Returns whether a new link replaces the active one. A newer incarnation of the peer wins, and so
-/// does a link whose dialer reports the active one as lost. Otherwise both nodes dialed at the same
-/// time, and the link dialed by the smaller id wins.
+/// Returns whether a new link replaces the active one. A higher incarnation of the peer wins,
+/// unless it has gone silent, because it may be an earlier run with a faster clock. A link whose
+/// dialer reports the active one as lost wins too. Otherwise both nodes dialed at the same time, and
+/// the link dialed by the smaller id wins.
 fn replaces(new: &LinkPriority, active: &LinkPriority, lost: Option<u64>) -> bool {
     if new.incarnation != active.incarnation {
-        return new.incarnation > active.incarnation;
+        return new.incarnation > active.incarnation || !active.is_healthy;
     }
     lost == Some(active.id) || new.dialled_by_smaller || !active.dialled_by_smaller
 }
@@ -473,7 +476,7 @@ mod tests {
     use super::*;
 
     fn priority(id: u64, incarnation: u64, dialled_by_smaller: bool) -> LinkPriority {
-        LinkPriority { id, incarnation, dialled_by_smaller }
+        LinkPriority { id, incarnation, dialled_by_smaller, is_healthy: true }
     }
 
     #[test]
@@ -494,7 +497,9 @@ mod tests {
     }
 
     #[test]
-    fn the_newer_incarnation_always_wins() {
+    fn the_higher_incarnation_wins_unless_it_is_silent() {
+        let silent = LinkPriority { is_healthy: false, ..priority(1, 2, true) };
+        assert!(replaces(&priority(2, 1, false), &silent, None));
         assert!(replaces(&priority(2, 2, false), &priority(1, 1, true), None));
         assert!(!replaces(&priority(2, 1, true), &priority(1, 2, false), Some(1)));
     }

@@ -8,7 +8,7 @@
 //! - Updates about a peer without a healthy link are accepted, unless the incarnation is more than
 //!   a day ahead of the local clock. Incarnations are start timestamps.
 //! - Other nodes cannot change this node's own identity. They can only suspect it or declare it
-//!   dead, which this node must then refute.
+//!   dead, which this node must then refute, or address a higher incarnation, which it overtakes.
 
 use foca::State;
 use wire::NodeId;

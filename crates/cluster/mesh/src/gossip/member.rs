@@ -16,6 +16,9 @@ const REJOINS_MAX: u32 = 3;
 /// accept twice as much, to allow for clock skew.
 const LEAD_MAX_MS: u64 = incarnation::AHEAD_MAX_MS / 2;
 
+/// The same for overtaking an incarnation that a peer has already accepted.
+const OVERTAKE_LEAD_MAX_MS: u64 = incarnation::AHEAD_MAX_MS - 60_000;
+
 /// A member's identity. If two have the same node id, the higher incarnation wins, and then the
 /// higher `change`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,19 @@ impl Member {
             || (self.change >= REJOINS_MAX && self.incarnation > incarnation)
     }
 
+    /// Returns an identity that wins over `earlier`, if that is a run of the same node which started
+    /// with a faster clock.
+    pub(crate) fn overtaking(&self, earlier: &Self) -> Option<Self> {
+        let latest = clock::unix_ms().saturating_add(OVERTAKE_LEAD_MAX_MS);
+        let is_ahead = earlier.node == self.node && earlier.incarnation > self.incarnation;
+        (is_ahead && earlier.incarnation < latest).then(|| Self {
+            incarnation: earlier.incarnation + 1,
+            // Peers recognize a raised incarnation by this count.
+            change: self.change.max(REJOINS_MAX),
+            ..self.clone()
+        })
+    }
+
     pub(crate) fn changed(&self) -> Self {
         Self { change: self.change.wrapping_add(1), ..self.clone() }
     }
@@ -54,8 +70,8 @@ impl foca::Identity for Member {
     fn renew(&self) -> Option<Self> {
         let mut renewed = self.changed();
         // Being declared dead repeatedly suggests that a previous run had a higher incarnation,
-        // because the wall clock has since been set back. Exponentially growing increments overtake
-        // any such incarnation quickly.
+        // because the wall clock has since been set back. A peer of version 0.2.0 may not name that
+        // incarnation, so guess it with exponentially growing increments.
         if let Some(exponent) = renewed.change.checked_sub(REJOINS_MAX) {
             let raised = renewed.incarnation.saturating_add(1 << exponent.min(26));
             // Peers reject incarnations that are too far ahead of their clocks.

@@ -143,12 +143,20 @@ impl Pool {
         let head = datagram.len() - rest.len();
         let (filtered, declares_me_dead) =
             self.filtered(&header, &datagram[..head], rest, local_view)?;
-        if declares_me_dead && self.renewed_at.is_some_and(|at| at.elapsed() < RENEW_INTERVAL) {
-            return Ok(true);
-        }
-        if declares_me_dead {
+        let overtaking = self.me().overtaking(&header.dst);
+        if declares_me_dead || overtaking.is_some() {
+            if self.renewed_at.is_some_and(|at| at.elapsed() < RENEW_INTERVAL) {
+                return Ok(declares_me_dead);
+            }
             self.renewed_at = Some(Instant::now());
         }
+        if let Some(raised) = overtaking {
+            tracing::info!(node = %raised.node, "an earlier run of this node had a faster clock");
+            self.effects.changed = true;
+            let result = self.foca.change_identity(raised, &mut self.effects);
+            log_error(result, "failed to raise the incarnation");
+        }
+        self.name_higher_incarnation(&header.src);
         if header.dst != *self.me() {
             // The datagram is addressed to an old identity of this node, so foca drops it. If both
             // nodes changed at the same time, each would keep addressing the other's old identity
@@ -162,6 +170,17 @@ impl Pool {
         Ok(declares_me_dead)
     }
 
+    /// If this node remembers a higher incarnation of `sender`, addresses a datagram to that one, so
+    /// that the sender can overtake it.
+    fn name_higher_incarnation(&mut self, sender: &Member) {
+        let is_higher =
+            |known: &&Member| known.node == sender.node && known.incarnation > sender.incarnation;
+        let known = self.foca.iter_membership_state().map(foca::Member::id).find(is_higher);
+        if let Some(known) = known.cloned() {
+            log_error(self.foca.announce(known, &mut self.effects), "announcement failed");
+        }
+    }
+
     /// Returns the datagram without the rejected updates, and whether it declares this node dead.
     /// If the message carries updates, the header is followed by their count and then the updates.
     fn filtered(
@@ -171,7 +190,9 @@ impl Pool {
         mut rest: &[u8],
         local_view: &impl LocalView,
     ) -> Result<(Vec<u8>, bool), DropReason> {
-        let mut declares_me_dead = header.message == foca::Message::TurnUndead;
+        // Peers reject the identity that this node started with until it has overtaken an earlier run.
+        let is_overtaken = header.dst.change == 0 && header.dst.incarnation < self.me().incarnation;
+        let mut declares_me_dead = header.message == foca::Message::TurnUndead && !is_overtaken;
         let mut out = head.to_vec();
         if rest.len() < 2 || header.message == foca::Message::Broadcast {
             out.extend_from_slice(rest);

@@ -113,6 +113,26 @@ async fn a_node_that_shuts_down_is_removed_without_suspicion_and_can_rejoin() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_that_once_started_with_a_fast_clock_rejoins_without_being_declared_dead() {
+    let rig = Rig::new();
+    let all = ["r1/core/1", "r2/core/1", "r2/core/2"];
+    let nodes = rig.start_all(&all[..2]).await;
+    for (run, lead_hours) in (0..).zip([14, 0, 0]) {
+        let mut options = rig.options(all[2], &[&nodes[0]]);
+        options.incarnation += lead_hours * 3_600_000 + run;
+        let restarted = hearth_mesh::Mesh::start(options).unwrap();
+        for mesh in nodes.iter().chain([&restarted]) {
+            wait_members(mesh, &all).await;
+        }
+        assert_eq!(restarted.declared_dead_by(), []);
+        restarted.shutdown(crate::support::DEADLINE).await;
+        for mesh in &nodes {
+            wait_members(mesh, &all[..2]).await;
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_of_a_failed_region_are_declared_down() {
     let rig = Rig::new();

@@ -112,3 +112,22 @@ async fn a_member_that_refutes_a_suspicion_does_not_have_to_rejoin() {
     let member = pools[0].foca.iter_members().next().unwrap();
     assert_eq!((member.incarnation(), pools[1].me().change), (1, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_exchange_admits_a_node_whose_previous_run_had_a_fast_clock() {
+    const HOUR_MS: u64 = 3_600_000;
+    for (lead_ms, is_down) in [(60_000, true), (HOUR_MS, false), (23 * HOUR_MS, true)] {
+        let mut pools = [pool("r1/core/1", 1), pool("r1/core/2", 2)];
+        let (seed, now_ms) = (pools[0].me().clone(), tasks::clock::unix_ms());
+        for incarnation in [now_ms + lead_ms, now_ms, now_ms + 1] {
+            pools[0].declare_down(|_| is_down);
+            let me = Member { incarnation, change: 0, ..pools[1].me().clone() };
+            pools[1] = Pool::new(pools[1].scope, me, &Timings::default().region, 2);
+            pools[1].announce(&seed.node, seed.addr);
+            exchange(&mut pools);
+            assert_eq!(pools[0].members().collect::<Vec<_>>(), [pools[1].me()], "{lead_ms}");
+            assert_eq!(pools[1].members().collect::<Vec<_>>(), [&seed]);
+            assert!(pools[1].me().started_as(incarnation));
+        }
+    }
+}
