@@ -16,9 +16,3 @@ scrape_configs:
     honor_labels: true
     file_sd_configs:
       - files: [targets/*.yml]
-    # Every admin port of `hearth up` exports the counters of the whole process. To count them once,
-    # label all ports but one with `scrape: health`.
-    metric_relabel_configs:
-      - source_labels: [scrape, __name__]
-        regex: ;.*|health;hearth_(ready|started|peers|peers_missing|region_reachable|zone_quorum|store_(available|redundant|datacenter_reachable))
-        action: keep

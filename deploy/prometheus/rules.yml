@@ -12,10 +12,18 @@ groups:
   # 99.99 % of valid sends are acknowledged.
   - name: hearth-send-slo
     rules:
+      # From here on, `region` is the home of the conversation. Edges of version 0.2.0 do not report
+      # that, so their own region is used.
+      - record: hearth:sends_by_outcome:rate5m
+        expr: |
+          sum by (region, outcome) (
+            label_replace(rate(hearth_home_sends_total[5m]), "region", "$1", "home", "(.+)")
+            or (rate(hearth_sends_total[5m]) unless on (job, instance) rate(hearth_home_sends_total[5m]))
+          )
       - record: hearth:sends:rate5m
-        expr: sum by (region) (rate(hearth_sends_total{outcome=~"acked|duplicate|unavailable|overloaded|internal"}[5m]))
+        expr: sum by (region) (hearth:sends_by_outcome:rate5m{outcome=~"acked|duplicate|unavailable|overloaded|internal"})
       - record: hearth:send_errors:rate5m
-        expr: sum by (region) (rate(hearth_sends_total{outcome=~"unavailable|overloaded|internal"}[5m]))
+        expr: sum by (region) (hearth:sends_by_outcome:rate5m{outcome=~"unavailable|overloaded|internal"})
       # The lower bound on the rate keeps a single failure in a quiet region from paging.
       - record: hearth:send_errors:ratio_rate5m
         expr: |
@@ -45,7 +53,7 @@ groups:
         for: 2m
         labels: {severity: critical, window: 1h}
         annotations:
-          summary: Too many sends fail in {{ $labels.region }}
+          summary: Too many sends fail in conversations homed in {{ $labels.region }}
           runbook_url: docs/runbooks/send-error-budget-burn.md
 
       - alert: HearthSendErrorBudgetBurn
@@ -55,7 +63,7 @@ groups:
         for: 15m
         labels: {severity: critical, window: 6h}
         annotations:
-          summary: Too many sends fail in {{ $labels.region }}
+          summary: Too many sends fail in conversations homed in {{ $labels.region }}
           runbook_url: docs/runbooks/send-error-budget-burn.md
 
       - alert: HearthSendErrorBudgetBurn
@@ -65,7 +73,7 @@ groups:
         for: 3h
         labels: {severity: warning, window: 3d}
         annotations:
-          summary: Too many sends fail in {{ $labels.region }}
+          summary: Too many sends fail in conversations homed in {{ $labels.region }}
           runbook_url: docs/runbooks/send-error-budget-burn.md
 
   # 99 % of the messages sent in their conversation's home region are delivered within 300 ms.

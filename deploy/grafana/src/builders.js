@@ -101,6 +101,20 @@ export function stat(title, unit, expr, objective) {
     .withTarget(new DataqueryBuilder().refId("A").expr(expr).instant());
 }
 
+/** One named tile for each series of a query. `steps` maps lower bounds to colours. */
+export function tiles(title, unit, { expr, legend }, steps) {
+  return new StatBuilder()
+    .title(title)
+    .unit(unit)
+    .height(6)
+    .textMode("value_and_name")
+    .colorMode("background")
+    .graphMode("none")
+    .reduceOptions(new ReduceDataOptionsBuilder().calcs(["lastNotNull"]))
+    .thresholds(new ThresholdsConfigBuilder().mode("absolute").steps(steps))
+    .withTarget(new DataqueryBuilder().refId("A").expr(expr).legendFormat(legend).instant());
+}
+
 /** Selects the series of a metric in the chosen regions. */
 export function select(metric, filter) {
   return `${metric}{${filter ? `${IN_REGION},${filter}` : IN_REGION}}`;
@@ -114,13 +128,31 @@ export function aggregate(operator, by, expr) {
   };
 }
 
-export const sum = (metric, by, filter) => aggregate("sum", by, select(metric, filter));
+/**
+ * Sums an expression. A sum by `region` or `role` is 0 while none of its nodes responds to scrapes,
+ * because a line that ends is easily overlooked. The range covers targets that have been removed.
+ */
+function total(by, expr) {
+  const query = aggregate("sum", by, expr);
+  if (!/^region(, role)?$/.test(by)) return query;
+  const targets = `last_over_time(${select("up", 'job=~".*hearth.*"')}[1d])`;
+  return { ...query, expr: `(${query.expr} or 0 * count by (${by}) (${targets}))` };
+}
+
+/** Sums a gauge. Like a region, a node or a zone that stops reporting it falls to 0. */
+export function sum(metric, by, filter) {
+  const query = total(by, select(metric, filter));
+  if (by !== "instance" && by !== "zone") return query;
+  const earlier = aggregate("sum", by, `last_over_time(${select(metric, filter)}[$__range])`);
+  return { ...query, expr: `${query.expr} or 0 * ${earlier.expr}` };
+}
+
 export const max = (metric, by, filter) => aggregate("max", by, select(metric, filter));
 export const min = (metric, by, filter) => aggregate("min", by, select(metric, filter));
 export const named = (legend, query) => ({ ...query, legend });
 
 export function rate(counter, by, filter) {
-  return aggregate("sum", by, `rate(${select(counter, filter)}[$__rate_interval])`);
+  return total(by, `rate(${select(counter, filter)}[$__rate_interval])`);
 }
 
 export function quantile(q, histogram, by, filter) {

@@ -11,6 +11,7 @@ import {
   select,
   stat,
   sum,
+  tiles,
 } from "./builders.js";
 
 const VALID = `outcome=~"acked|duplicate|${FAILED}"`;
@@ -25,10 +26,48 @@ function indicator(title, objective, bad, all) {
 
 const deliveries = total("hearth_delivery_seconds_count", LOCAL);
 const fastDeliveries = total("hearth_delivery_seconds_bucket", `${LOCAL},le="0.3"`);
-const failures = rate("hearth_sends_total", "region", `outcome=~"${FAILED}"`);
-const sends = rate("hearth_sends_total", "region", VALID);
+
+/** The rate of sends to the conversations of each chosen region, from the edges of all regions. */
+function byHome(filter) {
+  const sends = `hearth_home_sends_total{home=~"$region",${filter}}`;
+  return aggregate("sum", "home", `rate(${sends}[$__rate_interval])`);
+}
+
+const failures = byHome(`outcome=~"${FAILED}"`);
+const ready = sum("hearth_ready", "region");
+const targets = aggregate("count", "region", select("up", 'job=~".*hearth.*"'));
+const firing = 'ALERTS{alertname=~"Hearth.*",alertstate="firing"}';
+const alerts = aggregate("count", "alertname, region, home, zone", firing);
 
 export const overview = dashboard("Overview", {
+  "Regions and alerts": [
+    tiles(
+      "Ready nodes",
+      "percentunit",
+      { ...ready, expr: `${ready.expr} / ${targets.expr} or 0 * ${ready.expr}` },
+      [
+        { value: null, color: "red" },
+        { value: 0.01, color: "orange" },
+        { value: 1, color: "green" },
+      ],
+    ),
+    tiles("Failed sends by home region", "reqps", failures, [
+      { value: null, color: "green" },
+      { value: 0.001, color: "red" },
+    ]),
+    tiles(
+      "Firing alerts",
+      "short",
+      {
+        expr: `${alerts.expr} or on () label_replace(vector(0), "alertname", "None", "", "")`,
+        legend: "{{alertname}} {{region}}{{home}} {{zone}}",
+      },
+      [
+        { value: null, color: "green" },
+        { value: 1, color: "red" },
+      ],
+    ).description("The alerts of all regions. It needs deploy/prometheus/rules.yml."),
+  ],
   "Service levels in the selected time range": [
     indicator(
       "Sends acknowledged",
@@ -56,11 +95,15 @@ export const overview = dashboard("Overview", {
     ),
   ],
   Messages: [
-    graph("Sends", "reqps", rate("hearth_sends_total", "outcome")),
-    graph("Error budget burn rate", "none", {
+    graph("Sends by the sender's region", "reqps", rate("hearth_sends_total", "region")),
+    graph("Sends by outcome", "reqps", rate("hearth_sends_total", "outcome")),
+    graph("Failed sends by home region", "reqps", failures),
+    graph("Error budget burn rate by home region", "none", {
       ...failures,
-      expr: `${failures.expr} / clamp_min(${sends.expr}, 1) / 0.0001`,
+      expr: `${failures.expr} / clamp_min(${byHome(VALID).expr}, 1) / 0.0001`,
     }).description("At a burn rate of 1, the budget lasts exactly 30 days."),
+  ],
+  Latency: [
     graph(
       "Send to acknowledgement",
       "s",
@@ -78,7 +121,7 @@ export const overview = dashboard("Overview", {
     graph("Consumer lag", "s", max("hearth_consumer_lag_seconds", "consumer")),
   ],
   Mesh: [
-    graph("Ready nodes", "short", sum("hearth_ready", "region, role")),
+    graph("Ready nodes by role", "short", sum("hearth_ready", "region, role")),
     graph(
       "Nodes that reach each region",
       "percentunit",

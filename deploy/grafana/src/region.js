@@ -17,7 +17,7 @@ const ofNodes = (expr) =>
 
 export const region = dashboard("Region", {
   Nodes: [
-    graph("Ready", "bool", max("hearth_ready", "instance")),
+    graph("Ready", "bool", sum("hearth_ready", "instance")),
     graph("Connected peers", "short", max("hearth_peers", "instance")),
     graph("Clock offset", "s", max("hearth_clock_offset_seconds", "instance")),
     graph("Mesh traffic", "Bps", rate("hearth_mesh_sent_bytes_total", "destination")),
