@@ -9,7 +9,7 @@ use metrics::{Counter, Histogram};
 use parking_lot::{Mutex, RwLock};
 use telemetry::sends::{OTHER_TENANTS, SendOutcome, TENANTS_MAX};
 use topology::World;
-use wire::{MessageId, TenantId};
+use wire::{MessageId, RegionId, TenantId};
 
 const DEADLINE: Duration = Duration::from_secs(60);
 /// Retention time of a failed message, so that its retries are not counted as new messages.
@@ -23,6 +23,9 @@ type Outcomes = [Counter; SendOutcome::LABELS.len()];
 
 pub(crate) struct SendMetrics {
     outcomes: Outcomes,
+    /// This edge's region.
+    region: RegionId,
+    homes: BTreeMap<RegionId, Outcomes>,
     tenants: RwLock<BTreeMap<TenantId, Outcomes>>,
     other_tenants: Outcomes,
     seconds: Histogram,
@@ -30,11 +33,14 @@ pub(crate) struct SendMetrics {
 }
 
 impl SendMetrics {
-    pub(crate) fn new(world: &World) -> Arc<Self> {
+    pub(crate) fn new(world: &World, region: RegionId) -> Arc<Self> {
         let sends =
             |outcome: &'static str| metrics::counter!("hearth_sends_total", "outcome" => outcome);
+        let homes = world.regions.iter().chain(&world.retired);
         let metrics = Arc::new(Self {
             outcomes: SendOutcome::LABELS.map(sends),
+            region,
+            homes: homes.map(|home| (home.id, home_outcomes(&home.name))).collect(),
             tenants: RwLock::default(),
             other_tenants: tenant_outcomes(OTHER_TENANTS),
             seconds: metrics::histogram!("hearth_send_seconds"),
@@ -75,6 +81,12 @@ impl SendMetrics {
     }
 }
 
+fn home_outcomes(home: &str) -> Outcomes {
+    SendOutcome::LABELS.map(|outcome| {
+        metrics::counter!("hearth_home_sends_total", "home" => home.to_owned(), "outcome" => outcome)
+    })
+}
+
 fn tenant_outcomes(tenant: &str) -> Outcomes {
     SendOutcome::LABELS.map(|outcome| {
         let labels = [("tenant", tenant.to_owned()), ("outcome", outcome.to_owned())];
@@ -88,13 +100,13 @@ pub(crate) struct SendAttempt {
     /// `None` while the attempt waits for the tenant's send check.
     started: Mutex<Option<Instant>>,
     /// Unset until the request has been authenticated and parsed.
-    message: OnceLock<(TenantId, MessageId)>,
+    message: OnceLock<(TenantId, MessageId, RegionId)>,
     outcome: OnceLock<SendOutcome>,
 }
 
 impl SendAttempt {
-    pub(crate) fn identify(&self, tenant: &TenantId, id: MessageId) {
-        self.message.get_or_init(|| (tenant.clone(), id));
+    pub(crate) fn identify(&self, tenant: &TenantId, id: MessageId, home: RegionId) {
+        self.message.get_or_init(|| (tenant.clone(), id, home));
     }
 
     /// Stops the clock, because the time of a send check does not count against the service level.
@@ -118,7 +130,11 @@ impl SendAttempt {
         if matches!(outcome, SendOutcome::Acked | SendOutcome::Duplicate) {
             metrics.seconds.record(now - started);
         }
-        let Some((tenant, id)) = self.message.get() else { return };
+        let home = self.message.get().and_then(|(_, _, home)| metrics.homes.get(home));
+        if let Some(home) = home.or_else(|| metrics.homes.get(&metrics.region)) {
+            home[outcome as usize].increment(1);
+        }
+        let Some((tenant, id, _)) = self.message.get() else { return };
         metrics.deadlines.lock().record(*id, outcome, started, now);
         let tenants = metrics.tenants.read();
         tenants.get(tenant).unwrap_or(&metrics.other_tenants)[outcome as usize].increment(1);
@@ -228,13 +244,13 @@ mod tests {
     #[test]
     fn a_send_that_its_client_abandons_is_a_failure_only_after_a_long_wait() {
         let (world, user) = (World::default_world(), UserId::new("ann").unwrap());
-        let (metrics, tenant) = (SendMetrics::new(&world), &world.tenants[0].id);
+        let (metrics, tenant) = (SendMetrics::new(&world, RegionId(1)), &world.tenants[0].id);
         let conversation = world.user_stream_id(tenant, &user).unwrap();
         let id = MessageId::derive(&conversation, &user, &ClientMsgId::new("1").unwrap());
         for (waited, failures) in [(Duration::ZERO, 0), (CLIENT_TIMEOUT_MIN, 1)] {
             let mut attempt = metrics.start();
             *attempt.started.get_mut().as_mut().unwrap() -= waited;
-            attempt.identify(tenant, id);
+            attempt.identify(tenant, id, conversation.shard.home);
             drop(attempt);
             assert_eq!(metrics.deadlines.lock().failed.len(), failures);
         }
@@ -243,7 +259,7 @@ mod tests {
     #[test]
     fn reloads_cannot_create_series_without_bound() {
         let mut world = World::default_world();
-        let metrics = SendMetrics::new(&world);
+        let metrics = SendMetrics::new(&world, RegionId(1));
         for n in 0..2 * TENANTS_MAX {
             world.tenants[0].id = TenantId::new(format!("t{n}")).unwrap();
             metrics.add_tenants(&world);

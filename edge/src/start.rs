@@ -104,7 +104,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     let env = Arc::new(Env {
         restores: tokio::sync::watch::Sender::default(),
         read_only: parking_lot::RwLock::default(),
-        sends: SendMetrics::new(&world),
+        sends: SendMetrics::new(&world, node.region),
         region_name: world.region_name(node.region),
         node,
         world,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::{join_all, select_all};
 use hearth_stories::mesh::{Mesh, assert_fails, small_world};
 use hearth_stories::user::{User, text};
-use hearth_stories::{eventually, http, markers};
+use hearth_stories::{eventually, markers};
 use serde_json::{Value, json};
 use wire::client::accounts::LoginRequest;
 
@@ -162,7 +162,7 @@ async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
         Box::pin(the_sdk_refreshes_its_token(&here)),
     );
     let failures = r#"hearth_accounts_failures_total{kind="password"}"#;
-    assert!(http::counter(&mesh.admin("eu-west"), failures).await >= 20);
+    assert!(mesh.counter(failures).await >= 20);
     Box::pin(a_renamed_account_is_found_by_its_username(&root.user)).await;
     let listed = root.user.list("/v1/accounts?limit=3", "accounts").await;
     assert_eq!(listed.len(), 7, "{listed:?}");

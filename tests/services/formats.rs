@@ -7,11 +7,11 @@ use std::process::Command;
 
 use hearth_stories::doctor::failed_checks;
 use hearth_stories::erasure::{group, send};
+use hearth_stories::eventually;
 use hearth_stories::media::announcement;
 use hearth_stories::media::servers::Server;
 use hearth_stories::mesh::{Mesh, assert_fails, hearth, small_world};
 use hearth_stories::user::{Retry, User};
-use hearth_stories::{eventually, http};
 use serde_json::json;
 use wire::version::FORMAT;
 
@@ -161,7 +161,7 @@ async fn a_bucket_of_an_older_format_is_rejected_and_left_untouched() {
     let sweeping = format!("[media]\norphan_ttl_s = 1\nsweep_interval_s = 1\n{media}");
     let mut mesh = Mesh::with_services(&with_egress(&sweeping));
     eventually("the sweep to fail", || async {
-        let errors = http::counter(&mesh.admin(REGION), "hearth_media_storage_errors_total").await;
+        let errors = mesh.counter("hearth_media_storage_errors_total").await;
         assert_eq!(files(&bucket), before);
         (errors > 0).then_some(())
     })

@@ -20,7 +20,7 @@ fn with_tenants(world: &str, count: u64) -> String {
 
 /// Returns the row reads of all nodes since the start.
 async fn reads(mesh: &Mesh) -> u64 {
-    let mut series = http::series(&mesh.admin("eu-west")).await;
+    let mut series = mesh.series().await;
     series.retain(|name, _| {
         name.starts_with("hearth_store_requests_total{") && name.contains("operation=\"read\"")
     });

@@ -1,5 +1,6 @@
 //! Runs `hearth up` and the other commands as child processes.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -332,6 +333,26 @@ impl Mesh {
     #[must_use]
     pub fn admin(&self, region: &str) -> String {
         self.url(region, "admin")
+    }
+
+    /// Returns every series, summed over the admin listeners of all regions.
+    pub async fn series(&self) -> BTreeMap<String, f64> {
+        let mut sums = BTreeMap::new();
+        for region in self.regions() {
+            for (name, value) in crate::http::series(&self.admin(&region)).await {
+                *sums.entry(name).or_default() += value;
+            }
+        }
+        sums
+    }
+
+    /// Returns the sum of a counter over all regions. `name` includes the labels.
+    pub async fn counter(&self, name: &str) -> u64 {
+        let mut sum = 0;
+        for region in self.regions() {
+            sum += crate::http::counter(&self.admin(&region), name).await;
+        }
+        sum
     }
 
     fn url(&self, region: &str, kind: &str) -> String {

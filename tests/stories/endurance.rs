@@ -132,7 +132,8 @@ async fn two_hours_of_mixed_traffic_and_faults_lose_and_leak_nothing() {
     let (started, mut samples) = (Instant::now(), Vec::new());
     while started.elapsed().as_secs() < minutes * 60 {
         tokio::join!(inject_fault(&mesh, &mut rng, &load), Box::pin(office.host_guest(&mesh)));
-        let series = http::series(&mesh.admin(STEADY)).await;
+        let mut series = http::series(&mesh.admin(STEADY)).await;
+        series.extend(mesh.series().await.remove_entry("hearth_tasks"));
         let sample = RESOURCES.map(|(name, _)| series[name]);
         println!("{} s: {} messages, {sample:?}", started.elapsed().as_secs(), load.acked());
         samples.push(sample);
@@ -145,7 +146,7 @@ async fn two_hours_of_mixed_traffic_and_faults_lose_and_leak_nothing() {
     load.finish().await.assert_clean();
     local_load.finish().await.assert_clean();
     office.assert_delivered().await;
-    let panics = http::series(&mesh.admin(STEADY)).await.into_iter();
+    let panics = mesh.series().await.into_iter();
     let panics = panics.filter(|(name, count)| name.contains("task_panics") && *count > 0.0);
     assert_eq!(panics.collect::<Vec<_>>(), []);
 

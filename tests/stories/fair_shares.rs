@@ -254,7 +254,7 @@ async fn clients_that_obey_the_retry_delay_are_neither_closed_nor_reordered() {
     };
     tokio::join!(pipelining, sdk);
     let closes = "hearth_edge_closes_total{code=\"1008\"}";
-    assert_eq!(http::counter(&mesh.admin("eu-west"), closes).await, 0);
+    assert_eq!(mesh.counter(closes).await, 0);
 }
 
 #[tokio::test]

@@ -1,11 +1,11 @@
 //! The work of a mesh that nobody uses.
 
+use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::{eventually, http};
 
 /// Returns the number of fence reads, of projection and log writes, and of all store operations.
-async fn operations(admin: &str) -> [f64; 3] {
-    let mut series = http::series(admin).await;
+async fn operations(mesh: &Mesh) -> [f64; 3] {
+    let mut series = mesh.series().await;
     series.retain(|name, _| name.starts_with("hearth_store_requests_total{"));
     let count = |label: &str| -> f64 {
         series.iter().filter(|(name, _)| name.contains(label)).map(|(_, count)| count).sum()
@@ -27,13 +27,12 @@ async fn an_idle_shard_makes_few_store_operations_and_writes_no_rows() {
     for (world, shards, operations_max) in [("one-region", 4.0, 2.0), ("three-regions", 28.0, 2.9)]
     {
         let mesh = Mesh::up_with(&["--world", world]);
-        let admin = mesh.admin("eu-west");
         // The first period includes the end of the startup.
         eventually("a period with few operations", || async {
-            let before = operations(&admin).await;
+            let before = operations(&mesh).await;
             let bytes_max = written_bytes(&mesh) + ROUNDS * BYTES_PER_ROUND_MAX;
             let [fences, writes, all] = eventually("further fence reads", || async {
-                let now = operations(&admin).await;
+                let now = operations(&mesh).await;
                 let added = [0, 1, 2].map(|index| now[index] - before[index]);
                 (added[0] >= ROUNDS * shards).then_some(added)
             })

@@ -49,6 +49,7 @@ const AFTER_CHAT: &[&str] = &[
     r#"sends_total{outcome="acked"} = 2"#,
     r#"sends_total{outcome="duplicate"} = 2"#,
     r#"sends_total{outcome="rejected"} = 3"#,
+    r#"home_sends_total{home="eu-west",outcome="acked"} = 2"#,
     r#"tenant_sends_total{tenant="demo",outcome="rejected"} = 2"#,
     r#"tenant_sessions{tenant="demo"} = 1"#,
     r#"send_deadline_total{outcome="met"} = 2"#,
@@ -71,11 +72,19 @@ const AFTER_CHAT: &[&str] = &[
     "peers_missing = 0",
 ];
 
+/// Cached handles and queue probes must not leak between the regions of one process.
+const UNTOUCHED: &[&str] = &[
+    r#"sends_total{outcome="acked"} = 0"#,
+    r#"websocket_requests_total{operation="send",outcome="ok"} = 0"#,
+    r#"queue_depth{queue="edge_sessions"} = 0"#,
+    r#"queue_capacity{queue="edge_sessions"} > 0"#,
+];
+
 #[tokio::test(flavor = "multi_thread")]
 async fn traffic_and_faults_change_the_metrics_but_add_no_series() {
     let mesh = Mesh::in_world(&small_world());
     let (admin, survivor) = (mesh.admin("eu-west"), mesh.admin("ap-south"));
-    let before = http::series(&admin).await;
+    let (before, all_before) = (http::series(&admin).await, mesh.series().await);
     let reference = include_str!("../../docs/reference/metrics.md");
     for name in reference.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next()) {
         assert!(before.keys().any(|series| series.starts_with(name)), "{name} has no series");
@@ -84,6 +93,12 @@ async fn traffic_and_faults_change_the_metrics_but_add_no_series() {
 
     let _session = Box::pin(chat(&mesh)).await;
     expect(&admin, AFTER_CHAT).await;
+    expect(&survivor, UNTOUCHED).await;
+    let (edge, ann) = (mesh.edge("eu-west"), mesh.token("ann"));
+    let group = crate::group(&edge, &ann, "far", &[]).await;
+    let message = json!({"conversation_id": group, "client_msg_id": "1", "body": "hi"});
+    assert_eq!(http::post(&mesh.edge("ap-south"), "/v1/messages", &ann, message).await.status, 201);
+    expect(&survivor, &[r#"home_sends_total{home="eu-west",outcome="acked"} = 1"#]).await;
 
     mesh.run_ok(&["region", "kill", "eu-west"]);
     expect(&admin, &["ready = 0", "peers = 0", r#"tenant_sessions{tenant="demo"} = 0"#]).await;
@@ -95,17 +110,15 @@ async fn traffic_and_faults_change_the_metrics_but_add_no_series() {
     ];
     expect(&survivor, &degraded).await;
     mesh.run_ok(&["region", "kill", "us-east"]);
-    let unavailable = [
-        r#"zone_quorum{zone="global"} = 0"#,
-        "ready = 0",
-        r#"admin_requests_total{operation="command",outcome="ok"} = 2"#,
-    ];
+    let unavailable = [r#"zone_quorum{zone="global"} = 0"#, "ready = 0"];
     expect(&survivor, &unavailable).await;
+    expect(&admin, &[r#"admin_requests_total{operation="command",outcome="ok"} = 2"#]).await;
+    assert!(!mesh.command(&["ready"]).output().unwrap().status.success());
     let ready = http::request("GET", &survivor, "/readyz", None, "").await.unwrap();
     let reasons = ready.body["reasons"].to_string();
     assert!(ready.status == 503 && reasons.contains("too few replicas"), "{reasons}");
 
-    let mut added = http::series(&survivor).await;
-    added.retain(|name, _| !before.contains_key(name));
+    let mut added = mesh.series().await;
+    added.retain(|name, _| !all_before.contains_key(name));
     assert!(added.is_empty(), "{added:?}");
 }

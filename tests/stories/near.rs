@@ -8,12 +8,10 @@ use hearth_stories::socket::Socket;
 use serde_json::{Value, json};
 
 /// Returns the number of pages that edges have read from a local replica and from the home region.
-/// A local mesh has one set of counters for all nodes.
 async fn reads(mesh: &Mesh) -> [u64; 2] {
-    let admin = mesh.admin(&mesh.regions()[1]);
     [
-        http::counter(&admin, "hearth_edge_reads_total{source=\"replica\"}").await,
-        http::counter(&admin, "hearth_edge_reads_total{source=\"home\"}").await,
+        mesh.counter("hearth_edge_reads_total{source=\"replica\"}").await,
+        mesh.counter("hearth_edge_reads_total{source=\"home\"}").await,
     ]
 }
 
@@ -125,9 +123,7 @@ async fn history_is_read_from_the_local_replica_even_while_the_home_region_is_do
 /// Reads a path until neither the page nor an inbox line needs another region. An overloaded
 /// machine can delay announcements, after which a core first has to learn the heads again.
 async fn until_entirely_local(mesh: &Mesh, edge: &str, path: &str, token: &str) -> Value {
-    let admin = mesh.admin(&mesh.regions()[0]);
-    let quorum_lines =
-        || http::counter(&admin, "hearth_inbox_entries_read_total{source=\"quorum\"}");
+    let quorum_lines = || mesh.counter("hearth_inbox_entries_read_total{source=\"quorum\"}");
     for _ in 0..20 {
         let before = (reads(mesh).await[1], quorum_lines().await);
         let response = http::get(edge, path, token).await;

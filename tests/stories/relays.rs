@@ -75,9 +75,7 @@ impl RelayFixture {
 
     /// Returns the number of conversation changes sent to another region so far.
     async fn remote_transfers(&self) -> u64 {
-        let admin = self.mesh.admin(&self.mesh.regions()[0]);
-        http::counter(&admin, "hearth_feed_cross_region_changes_total{kind=\"conversations\"}")
-            .await
+        self.mesh.counter("hearth_feed_cross_region_changes_total{kind=\"conversations\"}").await
     }
 
     /// Sends messages until one is transferred exactly once to each of the two remote regions.

@@ -165,6 +165,11 @@ async fn reloads_tenants(server: &Server, url: &str, admin: &User) {
     let world = server.read("data/world.toml");
     server.write("data/world.toml", &world.replace("cores = 1", "cores = 2"));
     server.reload("needs a restart").await;
+    server.fails("hearth reload", "needs a restart").await;
+    server.write("data/world.toml", &format!("{world}sends_burst = 76\n"));
+    assert!(server.run_ok("hearth reload").await.contains("world.toml"));
+    assert_eq!(admin.get("/v1/limits").await["sends_burst"], 76);
+    assert_eq!(server.run_ok("hearth ready").await, "ready\n");
     let guests =
         "[[tenant]]\nname = 'guests'\nzone = 'team'\ndurability = 'region'\naccounts = true\n";
     server.write(

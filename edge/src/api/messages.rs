@@ -129,7 +129,7 @@ pub(crate) async fn send(
     let client_msg_id =
         ClientMsgId::new(client_msg_id).map_err(|error| Refused::bad_request(error.to_string()))?;
     let message_id = MessageId::derive(&id, &user.actor.user, &client_msg_id);
-    attempt.identify(&user.actor.tenant, message_id);
+    attempt.identify(&user.actor.tenant, message_id, shared.route.homes.shard_of(&id).home);
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let mut draft =
         content.into_draft(client_msg_id).map_err(|(code, message)| Refused::new(code, message))?;

@@ -396,7 +396,8 @@ fn submit_command(sessions: &Arc<Sessions>, session: &Arc<Session>, submission: 
     let Submission { conversation, mut command, echo, message_id, mut span, timer } = submission;
     let attempt = message_id.map(|id| {
         let attempt = Arc::new(sessions.env.sends.start());
-        attempt.identify(&session.actor.tenant, id);
+        let home = sessions.route.homes.shard_of(&conversation).home;
+        attempt.identify(&session.actor.tenant, id, home);
         attempt
     });
     let measurement = Measurement { timer, attempt: attempt.clone() };

@@ -14,10 +14,8 @@ use super::monitor::{FAST, Monitor, target};
 
 /// Scrapes a local mesh as docs/guides/monitoring.md describes.
 async fn monitor(mesh: &Mesh, speedup: u64) -> Option<Monitor> {
-    let targets = mesh.regions().into_iter().enumerate().map(|(index, region)| {
-        let scrape = if index == 0 { "" } else { "health" };
-        target(&mesh.admin(&region), json!({"region": region, "role": "local", "scrape": scrape}))
-    });
+    let labels = |region: &str| json!({"region": region, "role": "local"});
+    let targets = mesh.regions().into_iter().map(|it| target(&mesh.admin(&it), labels(&it)));
     Monitor::start(&targets.collect::<Vec<_>>(), speedup).await
 }
 
@@ -51,7 +49,6 @@ async fn a_default_local_mesh_fills_the_dashboards_and_is_silent_until_it_fails(
     monitor.until("sum(hearth_sends_total{outcome='acked'}) > 250").await;
     monitor.assert_silent().await;
     let acked = load.finish().await.acks.len();
-    // Three ports export this counter, but it must be counted once.
     monitor.until(&format!("sum(hearth_sends_total{{outcome='acked'}}) == {acked}")).await;
 
     mesh.run_ok(&["region", "kill", "ap-south"]);

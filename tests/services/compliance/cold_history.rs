@@ -13,7 +13,7 @@ use hearth_stories::mesh::{
     Mesh, assert_fails, load_world, small_world, with_cold_history, with_encryption,
 };
 use hearth_stories::user::{Retry, User};
-use hearth_stories::{eventually, http, markers};
+use hearth_stories::{eventually, markers};
 use serde_json::{Value, json};
 
 use super::holds::{copy_of, download, obstruct, replace};

@@ -390,7 +390,7 @@ async fn an_unreadable_ledger_fails_closed_and_a_lost_one_is_refilled() {
     mesh.run_ok(&["region", "restore", AP]);
     let failures = r#"hearth_compliance_job_failures_total{job="erasure-ledger"}"#;
     eventually("retries of the ledger", || async {
-        (http::counter(&mesh.admin(AP), failures).await >= 4).then_some(())
+        (mesh.counter(failures).await >= 4).then_some(())
     })
     .await;
     let [user, admin] = [user, admin].map(|it| User { edge: mesh.edge(AP), ..it });

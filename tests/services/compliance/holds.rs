@@ -94,7 +94,7 @@ pub(super) fn replace(source: &Path, target: &Path) {
 }
 
 async fn until_increased(mesh: &Mesh, series: &str, by: u64) {
-    let read = || async { hearth_stories::http::counter(&mesh.admin(EU), series).await };
+    let read = || async { mesh.counter(series).await };
     let before = read().await;
     eventually(series, || async { (read().await >= before + by).then_some(()) }).await;
 }

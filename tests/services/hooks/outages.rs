@@ -1,7 +1,7 @@
 //! Tests of webhook delivery while receivers and nodes fail.
 
+use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
 use super::receiver::{DOWN, Receiver};
@@ -71,11 +71,9 @@ async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_
 }
 
 async fn has_no_lag(mesh: &Mesh) -> bool {
-    let metrics = http::request("GET", &mesh.admin("eu-west"), "/metrics", None, "").await.unwrap();
-    let lines = metrics.body.as_str().unwrap().lines();
-    let lags = lines.filter(|line| line.starts_with("hearth_consumer_lag_frames"));
-    let lags: Vec<&str> = lags.filter(|line| line.contains("\"hooks\"")).collect();
-    !lags.is_empty() && lags.iter().all(|line| line.ends_with(" 0"))
+    let mut lags = mesh.series().await;
+    lags.retain(|name, _| name.starts_with(r#"hearth_consumer_lag_frames{consumer="hooks","#));
+    !lags.is_empty() && lags.values().all(|frames| *frames < 1.0)
 }
 
 /// Requires a mesh that gives up on a delivery after one attempt.

@@ -37,7 +37,7 @@ async fn subscribers_who_stay_offline_get_one_email_until_they_unsubscribe() {
     }
     let failed = "hearth_push_digests_total{channel=\"email\",outcome=\"unavailable\"}";
     eventually("a temporary rejection", || async {
-        (http::counter(&mesh.admin("eu-west"), failed).await > 0).then_some(())
+        (mesh.counter(failed).await > 0).then_some(())
     })
     .await;
     mesh.kill_9();

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use futures_util::future::join_all;
+use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::push::Receivers;
 use hearth_stories::socket::Socket;
-use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
 use super::user::{android, has_seq, sign_in, sign_in_at, with_device};
@@ -76,7 +76,7 @@ async fn a_channel_costs_few_lookups(mesh: &Mesh, receivers: &Receivers) {
             .wait_for(mentioned, has_seq(editor.mention(&news, "extra", &[mentioned]).await))
             .await;
     }
-    let lookups = http::counter(&mesh.admin("eu-west"), "hearth_push_lookups_total").await;
+    let lookups = mesh.counter("hearth_push_lookups_total").await;
     assert!((4..20).contains(&lookups), "{lookups} lookups for 3 messages to 120 members");
 }
 
@@ -176,7 +176,7 @@ async fn a_flood_gets_the_budget(mesh: &Mesh, receivers: &Receivers) {
         "the budget to be used up, a summary, and suppressed pushes for the other groups",
         || async {
             let name = "hearth_push_suppressed_total{reason=\"budget\"}";
-            let suppressed = http::counter(&mesh.admin("eu-west"), name).await;
+            let suppressed = mesh.counter(name).await;
             (suppressed >= 5 && kinds(receivers, "flooded").len() > BURST).then_some(())
         },
     )

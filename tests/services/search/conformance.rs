@@ -67,9 +67,7 @@ pub(super) async fn run(mesh: &Mesh, tenant: &str, engine: &str) {
     );
     let zone = if engine == "embedded" { "global" } else { "eu" };
     let purges = format!("hearth_search_purges_total{{zone=\"{zone}\"}}");
-    let admin = mesh.admin(EU);
-    eventually("a purge", || async { (http::counter(&admin, &purges).await > 0).then_some(()) })
-        .await;
+    eventually("a purge", || async { (mesh.counter(&purges).await > 0).then_some(()) }).await;
     let token =
         mesh.run_ok(&["token", "--user", "root", "--tenant", tenant, "--role", "tenant_admin"]);
     rebuild(

@@ -8,11 +8,11 @@ use data_encoding::BASE64;
 use futures_util::future::join_all;
 use hearth_stories::check::{Checker, SECRET, Seen};
 use hearth_stories::doctor::failed_checks;
+use hearth_stories::eventually;
 use hearth_stories::mesh::{Mesh, assert_fails};
 use hearth_stories::mqtt::{Connect, Mqtt};
 use hearth_stories::socket::Socket;
 use hearth_stories::user::{Retry, User, text};
-use hearth_stories::{eventually, http};
 use ring::hmac;
 use serde_json::{Value, json};
 
@@ -59,7 +59,7 @@ async fn every_plaintext_send_is_checked() {
     Box::pin(a_burst_of_one_user_passes(&mesh)).await;
     Box::pin(a_later_send_waits_for_the_retry(&mesh, &checker)).await;
     Box::pin(a_check_costs_one_call_and_other_tenants_none(&mesh)).await;
-    let series = http::series(&mesh.admin(&mesh.regions()[0])).await;
+    let series = mesh.series().await;
     let sum = |name, outcome| sum(&series, name, outcome);
     assert!(sum("hearth_hooks_checks_total", "failed_closed") > 0.0);
     assert_eq!(
@@ -98,7 +98,7 @@ async fn a_send_that_waits_for_a_retry_is_dropped_if_its_sender_is_suspended() {
     socket.until_closed().await;
     drop(checker);
     eventually("the end of all three sends", || async {
-        let series = http::series(&mesh.admin(&mesh.regions()[0])).await;
+        let series = mesh.series().await;
         (sum(&series, "hearth_sends_total", "") >= 3.0).then_some(())
     })
     .await;
@@ -107,7 +107,7 @@ async fn a_send_that_waits_for_a_retry_is_dropped_if_its_sender_is_suspended() {
 
 async fn a_check_costs_one_call_and_other_tenants_none(mesh: &Mesh) {
     let count = async || {
-        let series = http::series(&mesh.admin(&mesh.regions()[0])).await;
+        let series = mesh.series().await;
         [("hearth_service_requests_total", "checks"), ("hearth_core_requests_total", "command")]
             .map(|(name, label)| sum(&series, name, label) as u64)
     };

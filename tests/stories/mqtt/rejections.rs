@@ -1,6 +1,5 @@
 //! Tests the reason codes for unauthorised, unsupported and malformed packets.
 
-use hearth_stories::http;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::mqtt::{self, AUTH, Connect, DISCONNECT, Mqtt, VERSIONS, packet, string};
 use serde_json::Value;
@@ -98,8 +97,7 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
     }
     assert_eq!(chat.bodies(3).await, ["earlier", "retained", "earlier"]);
     assert!(foreign.bodies(0).await.is_empty());
-    let admin = mesh.admin(&mesh.regions()[0]);
-    assert_eq!(http::counter(&admin, "hearth_mqtt_discarded_total").await, 6);
+    assert_eq!(mesh.counter("hearth_mqtt_discarded_total").await, 6);
 }
 
 async fn permanent_errors_are_acknowledged(mut bob: Mqtt, own: &str, foreign: &str) {

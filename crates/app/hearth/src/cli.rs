@@ -11,7 +11,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use control_api::out;
 use control_api::runtime::block_on;
-use server::{backup_command, export_command, local_mesh, node_process};
+use server::{backup_command, export_command, local_mesh, node_process, process_command};
 
 use crate::commands::{
     admin, check, completions, console, conversation, region, sessions, sim, token,
@@ -41,6 +41,12 @@ enum Command {
     Capacity(bench::capacity::Options),
     Console(console::Options),
     Doctor(server::doctor_command::Options),
+    /// Check that a running server or node is ready, as a health check does
+    #[command(after_help = "Examples:\n  hearth ready\n  hearth ready --config core.toml")]
+    Ready(process_command::Options),
+    /// Make a running server or node apply its changed files, and fail if it rejects one
+    #[command(after_help = "Examples:\n  hearth reload\n  hearth reload --config core.toml")]
+    Reload(process_command::Options),
     #[command(subcommand)]
     Region(region::RegionCommand),
     #[command(subcommand)]
@@ -114,6 +120,8 @@ impl Cli {
             Command::Capacity(options) => bench::capacity::run(&options),
             Command::Console(options) => block_on(console::run(options)),
             Command::Doctor(options) => server::doctor_command::run(options),
+            Command::Ready(options) => block_on(process_command::ready(options)),
+            Command::Reload(options) => block_on(process_command::reload(options)),
             Command::Region(command) => block_on(region::region(command)),
             Command::Conversation(command) => block_on(conversation::run(command)),
             Command::Sessions(command) => block_on(sessions::run(command)),

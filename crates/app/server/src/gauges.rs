@@ -12,12 +12,11 @@ use wire::{Durability, NodeId, NodeRole};
 
 use crate::assembly::{Component, Node};
 
-/// Registers the series of a process that runs `nodes`. Must be called before they start.
+/// Registers the series of `nodes` in the current scope. Must be called before they start.
 pub(crate) fn declare(world: &World, nodes: &[NodeId]) {
     admin::telemetry::metrics();
     admin::telemetry::declare(world, nodes);
     metrics::gauge!("hearth_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1);
-    set_world(world.digests().digest);
     drop(certificate_expiry("mesh"));
     if nodes.iter().any(|node| node.role == NodeRole::Edge) {
         // A zone without Redis has an in-memory cache, which cannot fail.

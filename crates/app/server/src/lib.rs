@@ -9,6 +9,7 @@
 //! | `residency` | searches for data outside its tenant's zone |
 //! | `services` | reads `services.toml` and starts the enabled services |
 //! | `status`, `gauges`, `observation` | report a node's state to `/status`, `/metrics` and the console |
+//! | `systemd`, [`process_command`] | report readiness and the result of a reload to a service manager |
 //! | `traces` | exports spans to an OpenTelemetry collector |
 //! | [`doctor_command`], `doctor` | test everything that a node depends on |
 //! | [`authority`] | stores the certificate authority of a mesh |
@@ -35,9 +36,11 @@ pub mod local_mesh;
 pub mod node_process;
 mod observation;
 mod pages;
+pub mod process_command;
 pub mod region_command;
 mod residency;
 pub mod schema_command;
 mod services;
 mod status;
+mod systemd;
 mod traces;

@@ -62,6 +62,7 @@ use self::site::{Security, Site, SiteOptions};
 use crate::assembly::{Node, panic_problem};
 use crate::limits::UpLimits;
 use crate::services::Services;
+use crate::systemd;
 use crate::traces::{self, Endpoint, Exporter};
 
 /// Timeout for all shards to get an owner at startup.
@@ -70,6 +71,8 @@ const SERVING_WAIT: Duration = Duration::from_secs(60);
 /// Run a multi-region demo on this machine, or with --url a production server for a team
 #[derive(clap::Args, Debug)]
 #[command(
+    // HEARTH_OPTIONS in the Compose file overrides the options before it.
+    args_override_self = true,
     after_help = "Examples:\n  hearth up\n  hearth up --world six-regions --data /tmp/six --wan\n  hearth up --url https://chat.example.org --data /srv/hearth --backup-to /mnt/backups\n\nCtrl-C shuts the mesh down gracefully. After a crash, run the same command again to \
         recover from the data directory."
 )]
@@ -152,6 +155,8 @@ struct LocalWorld {
     regions: Vec<Arc<Region>>,
     /// Ends the pause after a failed order of a certificate.
     acme_retry: tokio::sync::Notify,
+    /// Serializes reloads, so that an older file cannot replace a newer one.
+    reloading: tokio::sync::Mutex<()>,
 }
 
 /// Runs the mesh until Ctrl-C or SIGTERM. A demo also stops when its terminal closes.
@@ -236,7 +241,7 @@ fn open(
     admin::telemetry::name_regions(&world);
     crate::authority::warn_without_system_roots();
     crate::founding::warn_of_two_region_zones(&world);
-    crate::gauges::declare(&world, &world.nodes());
+    scrape::declare(&world);
     let world_dir =
         options.world.as_deref().and_then(Path::parent).unwrap_or(data.dir()).to_owned();
     let services = services.with_checks(&world, &world_dir, None)?;
@@ -312,8 +317,6 @@ async fn serve(
     let console = mesh.console(token.clone(), tasks.clone(), data.dir().to_owned(), traffic);
     let router = control::router(Arc::clone(mesh), Arc::clone(&console), token.clone());
     tasks.spawn("control", admin::serve(listener, router, tasks.stopping()));
-    let (store, world) = (Arc::clone(&mesh.resources.store), Arc::clone(&mesh.resources.world));
-    tasks.spawn("copies", replica::export_metrics(store, world, tasks.stopping()));
     for region in &mesh.regions {
         let bind = mesh.resources.ports.admin(&region.info.name);
         let listener =
@@ -337,6 +340,7 @@ async fn serve(
             listener,
             readiness,
             status,
+            scope: scrape::scope(&mesh.resources.world, id),
             refresh_metrics,
             control,
             console,
@@ -348,7 +352,7 @@ async fn serve(
         return Ok(());
     };
     let setups = setups?;
-    let mut local = LocalMesh {
+    let local = LocalMesh {
         pid: std::process::id(),
         control: format!("http://{bind}"),
         control_token: token,
@@ -375,12 +379,11 @@ async fn serve(
     } else {
         banner::print(mesh, &local, data.dir(), &setups)?;
     }
-    while mesh.handle(signals.next().await).await.is_continue() {
-        local.tenants = mesh.tenants();
-        if let Err(error) = local.publish(data.dir()) {
-            tracing::warn!(%error, "cannot update the discovery file");
-        }
-    }
+    let whole = Arc::clone(mesh);
+    let problems = move || whole.regions.iter().flat_map(|region| region.problems()).collect();
+    let readiness = move || Readiness::from_reasons(problems());
+    tasks.spawn_until_stop("systemd", systemd::report_start(readiness));
+    while mesh.handle(signals.next().await).await.is_continue() {}
     if !options.json {
         out::note("shutting down: closing sessions and flushing shards");
     }
@@ -421,7 +424,12 @@ impl LocalWorld {
             Arc::new(Region::new(&resources, region.id, info))
         });
         let regions = regions.collect();
-        Self { resources, regions, acme_retry: tokio::sync::Notify::new() }
+        Self {
+            resources,
+            regions,
+            acme_retry: tokio::sync::Notify::new(),
+            reloading: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Starts the renewal of the certificate, waits for the shards, and returns the set-up links.
@@ -444,6 +452,7 @@ impl LocalWorld {
 
     async fn wait_for_certificate(&self) {
         while self.lacks_certificate() {
+            systemd::set_status("waiting for a certificate");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -473,11 +482,7 @@ impl LocalWorld {
         if signal == Signal::Stop || self.resources.site.is_none() {
             return ControlFlow::Break(());
         }
-        let prepared = self.resources.world.tenants_with_accounts();
-        self.reload();
-        for setup in Box::pin(self.prepare_tenants(&prepared)).await {
-            out::note(format_args!("to create the new tenant's first admin, open {}", setup.url));
-        }
+        Box::pin(self.reload()).await;
         ControlFlow::Continue(())
     }
 

@@ -221,6 +221,8 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
     crate::founding::warn_of_two_region_zones(&context.world);
     let (tasks, shared) = (&process.shared.tasks, Arc::clone(&process.shared));
     tasks.spawn_until_stop("expiry", async move { shared.expiries.log_expired().await });
+    let starting = process.clone();
+    tasks.spawn_until_stop("systemd", crate::systemd::report_start(move || starting.readiness()));
     tokio::select! {
         started = process.start() => started?,
         () = stop_signal(&mut signals) => return Ok(()),
@@ -339,6 +341,7 @@ impl Process {
             listener,
             readiness,
             status,
+            scope: telemetry::Scope::default(),
             refresh_metrics: Arc::new(move || scraped.refresh_metrics()),
             control: steering,
             console,

@@ -28,7 +28,7 @@ pub(crate) async fn run() {
     std::fs::write(world.path(), text).unwrap();
     let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
     let regions = mesh.regions();
-    let (home, admin) = (mesh.edge(&regions[0]), mesh.admin(&regions[0]));
+    let home = mesh.edge(&regions[0]);
     let owner = mesh.token("admin-0");
     let small = fill(&mesh, &owner, CONNECTED).await;
     let large = fill(&mesh, &owner, readers).await;
@@ -49,13 +49,13 @@ pub(crate) async fn run() {
     for (name, channel) in [("control", &small), ("channel", &large)] {
         let sends = Sends::Messages(channel.clone());
         clients.flows = vec![Flow { session: 0, sends, receivers: CONNECTED }];
-        let before = http::counter(&admin, CROSSINGS).await;
+        let before = mesh.counter(CROSSINGS).await;
         let mut times_ms = Vec::new();
         for _ in 0..MESSAGES {
             let outcome = clients.run(Pace::Once, Duration::ZERO).await;
             times_ms.extend(outcome.complete.p50());
         }
-        let crossings = http::counter(&admin, CROSSINGS).await - before;
+        let crossings = mesh.counter(CROSSINGS).await - before;
         println!(
             "  {name}: delivered to the last reader after {:.0} ms; {:.2} cross-region \
              transfers per message",

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use client::http::Plain;
 use serde::Deserialize;
-use serde_json::Value;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -64,13 +63,11 @@ impl AdminClient {
     }
 
     pub(super) async fn traffic(&self) -> Option<Traffic> {
-        // Only `hearth up` lists a region's nodes. It is a single process, so all of its listeners
-        // report the same counters.
-        let status: Value =
-            serde_json::from_str(&self.get(self.urls.first()?, "/status").await?).ok()?;
-        let processes = if status["nodes"].is_array() { 1 } else { self.urls.len() };
+        if self.urls.is_empty() {
+            return None;
+        }
         let mut text = String::new();
-        for url in &self.urls[..processes] {
+        for url in &self.urls {
             text += &self.get(url, "/metrics").await?;
         }
         Some(Traffic {

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ::telemetry::Scope;
 use ::telemetry::requests::{ADMIN, Outcome};
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, StatusCode, header};
@@ -65,6 +66,8 @@ pub struct AdminOptions {
     pub readiness: Arc<dyn Fn() -> Readiness + Send + Sync>,
     /// Called for each request to `/status`. Must not block.
     pub status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
+    /// The metrics that `/metrics` exports.
+    pub scope: Scope,
     /// Called before each scrape, to update the gauges that are derived from the node's state.
     pub refresh_metrics: Arc<dyn Fn() + Send + Sync>,
     /// Enables the routes for admin commands, drain and reload.
@@ -93,7 +96,7 @@ impl Admin {
         let tasks = Tasks::new("admin");
         let router = router(&options, &tasks);
         tasks.spawn("serve", serve(options.listener, router, tasks.stopping()));
-        tasks.spawn_until_stop("upkeep", upkeep());
+        tasks.spawn_until_stop("upkeep", upkeep(options.scope));
         Ok(Self { addr, tasks })
     }
 
@@ -198,6 +201,7 @@ fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
         console.unwrap_or_default().route("/status", get(move || async move { Json(status()) }));
     let control = options.control.clone().map(|it| operator::router(it, options.console.clone()));
     let (probe, refresh_node) = (Arc::clone(&readiness), Arc::clone(&options.refresh_metrics));
+    let scope = options.scope;
     let refresh = move || {
         metrics::gauge!("hearth_ready").set(u8::from(probe().ready));
         refresh_node();
@@ -205,13 +209,13 @@ fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(move || async move { ready(readiness()) }))
-        .route("/metrics", get(move || scrape(refresh)))
+        .route("/metrics", get(move || scrape(scope, refresh)))
         .merge(access::with_hosts(views, options.hosts.clone()))
         .merge(control.unwrap_or_default())
 }
 
-async fn scrape(refresh: impl FnOnce() + Send + 'static) -> Response {
-    match telemetry::scrape(refresh).await {
+async fn scrape(scope: Scope, refresh: impl FnOnce() + Send + 'static) -> Response {
+    match telemetry::scrape(scope, refresh).await {
         Some(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response(),
         None => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
@@ -232,12 +236,12 @@ fn ready(readiness: Readiness) -> impl IntoResponse {
     (status, Json(readiness))
 }
 
-async fn upkeep() {
+async fn upkeep(scope: Scope) {
     let mut tick = tokio::time::interval(UPKEEP_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        telemetry::upkeep().await;
+        telemetry::upkeep(scope).await;
     }
 }
 

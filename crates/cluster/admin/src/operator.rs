@@ -10,7 +10,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use topology::World;
 
 use crate::access::{self, Caller, problem};
@@ -38,7 +38,7 @@ pub trait Operator: CommandHandler {
 }
 
 /// The result of a reload. Rejected parts keep their previous configuration.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadOutcome {
     /// Descriptions of the parts that were applied.
     pub taken: Vec<String>,

@@ -4,12 +4,14 @@ mod help;
 mod labels;
 mod node_names;
 mod process;
+mod registries;
 mod series;
 
 use std::io::IsTerminal as _;
-use std::sync::{LazyLock, OnceLock};
+use std::sync::{LazyLock, Once};
 
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use ::telemetry::Scope;
+use metrics_exporter_prometheus::PrometheusHandle;
 use serde::Deserialize;
 use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
@@ -18,6 +20,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 pub use self::node_names::name_regions;
+use self::registries::ScopedRecorder;
 pub use self::series::declare;
 use crate::console::meters::MirrorRecorder;
 
@@ -83,12 +86,15 @@ fn is_safe(metadata: &Metadata<'_>) -> bool {
     *metadata.level() <= most_verbose
 }
 
-/// Serializes scrapes. The listeners of a local mesh share one registry, and each sets its own
-/// region's gauges before it renders.
+/// Serializes scrapes and upkeep, because concurrent calls would each sample only some queues.
 static SCRAPING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// Calls `refresh` and renders all metrics, on a thread that may block. Returns `None` after a panic.
-pub(crate) async fn scrape(refresh: impl FnOnce() + Send + 'static) -> Option<String> {
+/// Calls `refresh` and renders the metrics of `scope`, on a thread that may block. Returns `None`
+/// after a panic.
+pub(crate) async fn scrape(
+    scope: Scope,
+    refresh: impl FnOnce() + Send + 'static,
+) -> Option<String> {
     let guard = SCRAPING.lock().await;
     let render = move || {
         let _guard = guard;
@@ -96,11 +102,11 @@ pub(crate) async fn scrape(refresh: impl FnOnce() + Send + 'static) -> Option<St
         series::sample_queues();
         metrics().render() + process::render().as_str()
     };
-    tokio::task::spawn_blocking(render).await.ok()
+    tokio::task::spawn_blocking(move || scope.run(render)).await.ok()
 }
 
 /// Frees the histogram samples and queue probes that would accumulate without scrapes.
-pub(crate) async fn upkeep() {
+pub(crate) async fn upkeep(scope: Scope) {
     let guard = SCRAPING.lock().await;
     // Every message leaves several samples, so on a busy node this would stall a runtime thread.
     let drain = move || {
@@ -108,25 +114,20 @@ pub(crate) async fn upkeep() {
         telemetry::queue::sample();
         metrics().run_upkeep();
     };
-    _ = tokio::task::spawn_blocking(drain).await;
+    _ = tokio::task::spawn_blocking(move || scope.run(drain)).await;
 }
 
-/// Returns the handle to this process's metrics. The first call installs the recorder; metrics
-/// emitted before it are dropped.
-pub fn metrics() -> &'static PrometheusHandle {
-    static HANDLE: OnceLock<PrometheusHandle> = OnceLock::new();
-    HANDLE.get_or_init(|| {
-        let recorder = PrometheusBuilder::new()
-            .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS_BUCKETS)
-            .expect("the bucket list is not empty")
-            .build_recorder();
-        let handle = recorder.handle();
-        if metrics::set_global_recorder(MirrorRecorder(recorder)).is_err() {
+/// Returns the handle to the metrics of this thread's scope. The first call installs the recorder;
+/// metrics emitted before it are dropped.
+pub fn metrics() -> PrometheusHandle {
+    static INSTALL: Once = Once::new();
+    INSTALL.call_once(|| {
+        if metrics::set_global_recorder(MirrorRecorder(ScopedRecorder)).is_err() {
             tracing::warn!("another metrics recorder is already installed, /metrics will be empty");
         }
         series::describe();
         telemetry::queue::enable();
         LazyLock::force(&process::STARTED);
-        handle
-    })
+    });
+    registries::current().handle()
 }

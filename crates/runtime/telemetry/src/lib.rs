@@ -6,6 +6,7 @@
 //! | [`queue`] | Utilization, saturation and errors (USE) of each queue |
 //! | [`sends`] | The labels of the message counters |
 //! | [`GaugeShare`] | A gauge that cannot go stale |
+//! | [`Scope`] | The region that a thread works for, in a process with several |
 //! | [`trace`] | Sampling and spans for distributed tracing |
 //!
 //! The `admin` crate declares every series and serves them.
@@ -15,7 +16,9 @@
 mod gauge;
 pub mod queue;
 pub mod requests;
+mod scope;
 pub mod sends;
 pub mod trace;
 
 pub use gauge::GaugeShare;
+pub use scope::{SCOPES_MAX, Scope};

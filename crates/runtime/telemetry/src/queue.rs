@@ -11,10 +11,14 @@ use limits::{FairSemaphore, Pool};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 
+use crate::{SCOPES_MAX, Scope};
+
 /// Returns the depth and the capacity, or `None` once the queue is gone.
 type Probe = Box<dyn FnMut() -> Option<(usize, usize)> + Send>;
 
-static PROBES: OnceLock<Mutex<Vec<(&'static str, Probe)>>> = OnceLock::new();
+type Registry = Mutex<Vec<(&'static str, Probe)>>;
+
+static PROBES: OnceLock<[Registry; SCOPES_MAX]> = OnceLock::new();
 
 /// The state of all instances of a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -28,13 +32,17 @@ pub struct Sample {
 /// Starts tracking new queues. The caller must call [`sample`] periodically, which removes the
 /// probes of the queues that are gone.
 pub fn enable() {
-    PROBES.get_or_init(Mutex::default);
+    PROBES.get_or_init(|| std::array::from_fn(|_| Mutex::default()));
 }
 
-/// Reads all queues. Concurrent calls each see only some of them.
+fn registry() -> Option<&'static Registry> {
+    Some(&PROBES.get()?[Scope::current().unwrap_or_default().index()])
+}
+
+/// Reads all queues of the current scope. Concurrent calls each see only some of them.
 pub fn sample() -> BTreeMap<&'static str, Sample> {
     let mut samples = BTreeMap::<_, Sample>::new();
-    let Some(registry) = PROBES.get() else { return samples };
+    let Some(registry) = registry() else { return samples };
     // Probes lock their queues, so they must run while the registry is unlocked.
     let mut probes = std::mem::take(&mut *registry.lock());
     probes.retain_mut(|(name, probe)| {
@@ -50,7 +58,7 @@ pub fn sample() -> BTreeMap<&'static str, Sample> {
 }
 
 fn register(name: &'static str, probe: Probe) {
-    if let Some(registry) = PROBES.get() {
+    if let Some(registry) = registry() {
         registry.lock().push((name, probe));
     }
 }
@@ -160,6 +168,6 @@ mod tests {
         assert!(receiver.is_closed());
         assert_eq!(sample()["a"], Sample { depth: 2.0, capacity: 8.0, utilization: 0.25 });
         drop((shared, permit));
-        assert!(sample().is_empty() && PROBES.get().unwrap().lock().is_empty());
+        assert!(sample().is_empty() && registry().unwrap().lock().is_empty());
     }
 }

@@ -1,4 +1,4 @@
-//! Request rate, errors and duration. Handles are resolved once per process, so measuring a request
+//! Request rate, errors and duration. Handles are resolved once per scope, so measuring a request
 //! involves no registry lookup.
 
 use std::sync::OnceLock;
@@ -7,6 +7,8 @@ use std::time::Instant;
 use metrics::{Counter, Histogram};
 use wire::ErrorCode;
 use wire::command::Refusal;
+
+use crate::{SCOPES_MAX, Scope};
 
 /// HTTP requests of clients, until the response headers are ready.
 pub static HTTP: EntryPoint = EntryPoint::new(
@@ -113,7 +115,7 @@ pub struct EntryPoint {
     histogram: &'static str,
     /// The values of the `operation` label.
     pub operations: &'static [&'static str],
-    handles: OnceLock<Vec<Handles>>,
+    handles: [OnceLock<Vec<Handles>>; SCOPES_MAX],
 }
 
 struct Handles {
@@ -127,14 +129,13 @@ impl EntryPoint {
         histogram: &'static str,
         operations: &'static [&'static str],
     ) -> Self {
-        Self { counter, histogram, operations, handles: OnceLock::new() }
+        Self { counter, histogram, operations, handles: [const { OnceLock::new() }; SCOPES_MAX] }
     }
 
     /// Starts measuring a request. An unknown operation counts as the last one, so that input from
     /// a peer cannot create a series.
     pub fn start(&'static self, operation: &str) -> Timer {
-        let all = self
-            .handles
+        let all = self.handles[Scope::current().unwrap_or_default().index()]
             .get_or_init(|| self.operations.iter().map(|name| self.register(name)).collect());
         let index = self.operations.iter().position(|known| *known == operation);
         let handles = &all[index.unwrap_or(all.len() - 1)];

@@ -42,7 +42,7 @@ async fn replay(mesh: &Mesh, count: usize) -> String {
 /// machine, those reach back into the buckets that move.
 async fn until_pushed(mesh: &Mesh) {
     let has_caught_up = || async {
-        let mut lags = http::series(&mesh.admin(EU)).await;
+        let mut lags = mesh.series().await;
         lags.retain(|name, _| name.starts_with(r#"hearth_consumer_lag_frames{consumer="push","#));
         (!lags.is_empty() && lags.values().all(|frames| *frames < 1.0)).then_some(())
     };
@@ -90,11 +90,11 @@ async fn a_cold_message_takes_a_quarter_of_its_bytes_and_a_page_two_reads() {
     mesh.start();
     let olga = officer(&mesh);
     for (after, expected) in [(2_000, 2), (100, 0), (5_000, 1), (moved, 0)] {
-        let before = http::counter(&mesh.admin(EU), READS).await;
+        let before = mesh.counter(READS).await;
         let page =
             olga.get(&format!("/v1/conversations/{group}/messages?after={after}&limit=200")).await;
         assert_eq!(page["messages"].as_array().unwrap().len(), 200);
-        assert_eq!(http::counter(&mesh.admin(EU), READS).await - before, expected, "after {after}");
+        assert_eq!(mesh.counter(READS).await - before, expected, "after {after}");
     }
     assert!(4 * objects <= stored);
 }

@@ -1,6 +1,5 @@
 //! Races between an erasure and holds, takeouts and files. Each test stalls one side.
 
-use hearth_stories::http::counter;
 use nix::fcntl::{self, OFlag};
 use nix::sys::stat::Mode;
 
@@ -127,7 +126,7 @@ async fn a_takeout_that_finishes_after_its_users_erasure_request_deletes_its_arc
     let takeout = admin.start_job("takeout", json!({"user_id": "ann"})).await;
     let objects = folder(&mesh, EU, &takeout);
     let _first = unblock_reader(&pipes[0]).await;
-    let failures = counter(&mesh.admin(EU), TAKEOUT_FAILURES).await;
+    let failures = mesh.counter(TAKEOUT_FAILURES).await;
 
     let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
     until_increased(&mesh, ERASURE_FAILURES, 1).await;
@@ -135,7 +134,7 @@ async fn a_takeout_that_finishes_after_its_users_erasure_request_deletes_its_arc
     let _second = unblock_reader(&pipes[1]).await;
 
     until_gone(&objects).await;
-    assert_eq!(counter(&mesh.admin(EU), TAKEOUT_FAILURES).await, failures, "the build failed");
+    assert_eq!(mesh.counter(TAKEOUT_FAILURES).await, failures, "the build failed");
     assert_eq!(admin.status("GET", &takeout, Value::Null).await, 404);
     assert_eq!(admin.get(&erasure).await["state"], "pending");
     repair();

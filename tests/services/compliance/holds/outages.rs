@@ -100,7 +100,7 @@ async fn a_hold_that_loses_the_log_names_the_gap_in_its_manifest() {
     let lag =
         format!(r#"hearth_consumer_lag_frames{{consumer="compliance-holds",shard="{shard}"}}"#);
     eventually("the lag to be reported", || async {
-        (hearth_stories::http::counter(&mesh.admin(EU), &lag).await >= 2).then_some(())
+        (mesh.counter(&lag).await >= 2).then_some(())
     })
     .await;
     mesh.stop();
@@ -123,5 +123,5 @@ async fn a_hold_that_loses_the_log_names_the_gap_in_its_manifest() {
     let gap = json!({"conversation_id": group, "first_ver": 2, "last_ver": 3});
     assert_eq!(copy.manifest["gaps"], json!([gap]));
     let rebuilt = r#"hearth_legal_hold_records_total{source="rebuilt"}"#;
-    assert_eq!(hearth_stories::http::counter(&mesh.admin(EU), rebuilt).await, 2);
+    assert_eq!(mesh.counter(rebuilt).await, 2);
 }

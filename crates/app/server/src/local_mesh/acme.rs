@@ -179,7 +179,7 @@ impl Renewer {
     fn report_failure(&self) {
         if let Some(error) = &self.cache.error {
             tracing::error!(
-                "cannot obtain a certificate for {}: {error}. Retrying in {} s, or on SIGHUP",
+                "cannot obtain a certificate for {}: {error}. Retrying in {} s, or on `hearth reload`",
                 self.authority.host,
                 self.cache.remaining_pause_s(now_s())
             );

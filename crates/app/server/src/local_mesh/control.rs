@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use admin::command::{CommandRoutes, Problem};
 use admin::console::{CommandLine, Console, QuorumState};
-use admin::{AdminCommand, CommandHandler as _, Target};
+use admin::{AdminCommand, CommandHandler as _, ReloadOutcome, Target};
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, header};
@@ -40,6 +40,7 @@ pub(super) fn router(mesh: Arc<LocalWorld>, console: Arc<Console>, token: String
         .route("/v1/nodes/{region}/{role}/{name}/{verb}", post(change_node))
         .route("/v1/links/{a}/{b}/{verb}", post(change_link))
         .route("/v1/doctor", post(doctor))
+        .route("/v1/reload", post(reload))
         .route("/v1/backup", post(back_up))
         .route("/v1/encryption", post(encryption))
         .route("/v1/export", post(export))
@@ -154,6 +155,17 @@ async fn doctor(State((mesh, _)): Shared) -> Result<Json<Vec<Check>>, Problem> {
     super::doctor::settle(&mesh).await;
     let checks = tokio::task::spawn_blocking(move || super::doctor::run(&mesh)).await;
     checks.map_err(Problem::conflict)?.map(Json).map_err(Problem::conflict)
+}
+
+async fn reload(State((mesh, console)): Shared) -> Result<Json<ReloadOutcome>, Problem> {
+    if mesh.resources.site.is_none() {
+        return Err(Problem::conflict("a demo does not reload its files: restart it"));
+    }
+    // The reload must finish even if the client disconnects.
+    let reloaded = tokio::spawn(async move { mesh.reload().await }).await;
+    let reloaded = reloaded.map_err(Problem::conflict)?;
+    console.record_finished("reload", None, reloaded.refused.is_empty());
+    Ok(Json(reloaded))
 }
 
 async fn export(

@@ -165,7 +165,8 @@ impl Data {
         let saved_path = self.dir.join("world.toml");
         let saved = match fs::read_to_string(&saved_path) {
             Ok(text) => Some(text),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
+            // The given file replaces the saved one, even if another user has made that unreadable.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound || given.is_some() => None,
             Err(error) => {
                 return Err(error).with_context(|| format!("cannot read {}", saved_path.display()));
             }

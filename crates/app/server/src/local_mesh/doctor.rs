@@ -70,7 +70,8 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
     }
     if let Some(tls) = resources.tls() {
         if tls.expires_at() == 0 {
-            let hint = "the server's log has the error of the last order, and SIGHUP retries it";
+            let hint =
+                "the server's log has the error of the last order, and `hearth reload` retries it";
             checks.record(Check::failed("certificates", "the edge has no certificate yet", hint));
         } else {
             checks.record(doctor::check_expiry(

@@ -14,8 +14,8 @@ use tasks::clock;
 use tokio::runtime::{Builder, Runtime};
 use wire::{NodeId, NodeRole};
 
-use super::replica;
 use super::resources::Resources;
+use super::{replica, scrape};
 use crate::assembly::{Component, ComponentPlan, CorePlan, EdgePlan, Node, Plan};
 use crate::observation;
 
@@ -44,19 +44,25 @@ impl RunningNode {
         let cores = thread::available_parallelism().map_or(1, usize::from);
         let (world, meters) = (Arc::clone(&resources.world), Arc::<Meters>::default());
         let recorder = Arc::new(Recorder::new(id.clone(), world, meters.clone(), clock::unix_ms()));
+        let scope = scrape::scope(&resources.world, id.region);
         let runtime = Builder::new_multi_thread()
-            .on_thread_start(move || meters.attach_thread())
+            .on_thread_start(move || {
+                meters.attach_thread();
+                scope.attach_thread();
+            })
             .worker_threads((cores / nodes).max(1))
             .thread_name(id.to_string())
             .enable_all()
             .build()
             .context("cannot create a runtime")?;
-        let plan = plan(resources, &id)?;
+        let plan = scope.run(|| plan(resources, &id))?;
         let name = resources.world.name_of(&id);
-        let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {name}"))?;
+        let node = scope.run(|| runtime.block_on(Node::start(plan)));
+        let node = node.with_context(|| format!("node {name}"))?;
         if let Component::Edge(edge) = &node.component {
             // The tenants may have been reloaded before a restart of this node.
-            runtime.block_on(async { edge.set_tenant_limits(&resources.record.world()) });
+            let world = resources.record.world();
+            scope.run(|| runtime.block_on(async { edge.set_tenant_limits(&world) }));
         }
         runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
         let resources = Arc::clone(resources);

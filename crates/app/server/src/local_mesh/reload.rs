@@ -1,27 +1,51 @@
-//! Reloads the certificate files, the tenants and their identity providers on SIGHUP, as a
-//! deployed node does. A part that is invalid leaves its previous version in effect.
+//! Reloads the certificate files, the tenants and their identity providers on SIGHUP or
+//! `hearth reload`, as a deployed node does. A part that is invalid leaves its previous version in
+//! effect.
 
 use std::sync::Arc;
 
+use admin::ReloadOutcome;
 use anyhow::{Context as _, anyhow, ensure};
-use control_api::discovery::world_text;
+use control_api::discovery::{LocalMesh, world_text};
 use control_api::out;
 use edge::Tls;
 use topology::World;
 
 use super::site::{self, Security};
-use super::{LocalWorld, schedule};
+use super::{LocalWorld, schedule, scrape};
 use crate::assembly::Component;
 use crate::node_process::reload::{report, without_tenants};
 
 impl LocalWorld {
-    pub(super) fn reload(&self) {
+    pub(super) async fn reload(&self) -> ReloadOutcome {
+        let _reloading = self.reloading.lock().await;
+        let prepared = self.resources.world.tenants_with_accounts();
+        let mut reloaded = ReloadOutcome::default();
         for outcome in [self.reload_certificate(), self.reload_world()] {
+            let outcome = outcome.map_err(|why| format!("{why:#}").replace('\n', " "));
             for what in outcome.iter().flatten() {
                 out::note(format_args!("reloaded {what}"));
             }
-            report(&outcome.map_err(|why| format!("{why:#}").replace('\n', " ")));
+            report(&outcome);
+            match outcome {
+                Ok(applied) => reloaded.taken.extend(applied),
+                Err(why) => reloaded.refused.push(why),
+            }
         }
+        for setup in Box::pin(self.prepare_tenants(&prepared)).await {
+            let hint = format!("to create the new tenant's first admin, open {}", setup.url);
+            out::note(&hint);
+            reloaded.taken.push(format!("the tenants: {hint}"));
+        }
+        // The discovery file does not exist early in the start.
+        if let Ok(local) = LocalMesh::find(&self.resources.data_dir)
+            && local.pid == std::process::id()
+            && let Err(error) =
+                (LocalMesh { tenants: self.tenants(), ..local }).publish(&self.resources.data_dir)
+        {
+            tracing::warn!(%error, "cannot update the discovery file");
+        }
+        reloaded
     }
 
     /// Makes the public edge use this configuration for new connections.
@@ -80,7 +104,8 @@ impl LocalWorld {
         for node in self.regions.iter().flat_map(|region| region.running_nodes()) {
             node.mesh.set_world(world.digests());
             if let Component::Edge(edge) = &node.component {
-                edge.set_tenant_limits(&world);
+                let scope = scrape::scope(&world, node.id.region);
+                scope.run(|| edge.set_tenant_limits(&world));
                 edge.set_verifier(Arc::clone(&verifier));
             }
         }

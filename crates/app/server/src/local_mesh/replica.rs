@@ -1,20 +1,13 @@
 //! Reports the health of each region's store replica in `region status`, `/readyz` and metrics.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use admin::console::Replicas;
 use control_api::ReplicaStatus;
 use store::embedded::{Embedded, RegionState};
-use tokio::time::{MissedTickBehavior, interval};
-use tokio_util::sync::CancellationToken;
 use topology::World;
 use wire::{Durability, RegionId, ShardId};
 
 use crate::gauges;
 
-/// Interval between metric updates.
-const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 /// The replica states, which are the values of the `state` label.
 const STATES: [&str; 5] = ["open", "full", "failed", "killed", "closed"];
 
@@ -64,32 +57,18 @@ pub(super) fn is_open(store: &Embedded, region: RegionId) -> bool {
     store.health(region).is_some_and(|health| matches!(health.state, RegionState::Open))
 }
 
-/// Updates the replica metrics periodically until `stop` is cancelled.
-pub(super) async fn export_metrics(
-    store: Arc<Embedded>,
-    world: Arc<World>,
-    stop: CancellationToken,
-) {
-    let mut tick = interval(METRICS_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = tick.tick() => {}
-        }
-        for region in &world.regions {
-            let Some(replica) = status(&store, region.id) else { continue };
-            let name = || region.name.clone();
-            if let Some(free) = replica.free_bytes {
-                metrics::gauge!("hearth_store_free_bytes", "region" => name()).set(free as f64);
-            }
-            metrics::gauge!("hearth_store_reserve_bytes", "region" => name())
-                .set(replica.reserve_bytes as f64);
-            for state in STATES {
-                let value = f64::from(u8::from(replica.state == state));
-                metrics::gauge!("hearth_store_replica_state", "region" => name(), "state" => state)
-                    .set(value);
-            }
-        }
+/// Updates the metrics of a region's replica.
+pub(super) fn export_metrics(store: &Embedded, world: &World, region: RegionId) {
+    let Some(replica) = status(store, region) else { return };
+    let name = || world.region_name(region);
+    if let Some(free) = replica.free_bytes {
+        metrics::gauge!("hearth_store_free_bytes", "region" => name()).set(free as f64);
+    }
+    metrics::gauge!("hearth_store_reserve_bytes", "region" => name())
+        .set(replica.reserve_bytes as f64);
+    for state in STATES {
+        let value = f64::from(u8::from(replica.state == state));
+        metrics::gauge!("hearth_store_replica_state", "region" => name(), "state" => state)
+            .set(value);
     }
 }

@@ -1,8 +1,9 @@
-//! The gauges of a local mesh. Peers are reported as the scraped region sees them, and everything
-//! else covers the whole process.
+//! The metrics of a local mesh. Each region's admin listener exports those of its own nodes.
 
 use std::path::Path;
 
+use telemetry::Scope;
+use topology::World;
 use wire::{Durability, RegionId};
 
 use super::{LocalWorld, replica};
@@ -10,12 +11,25 @@ use crate::assembly::Node;
 use crate::gauges;
 use crate::node_process::store::probe_shards;
 
+pub(super) fn scope(world: &World, region: RegionId) -> Scope {
+    Scope::new(world.regions.iter().position(|it| it.id == region).unwrap_or_default())
+}
+
+/// Registers the series of every region.
+pub(super) fn declare(world: &World) {
+    for region in &world.regions {
+        let nodes: Vec<_> = region.nodes().collect();
+        scope(world, region.id).run(|| gauges::declare(world, &nodes));
+    }
+    gauges::set_world(world.digests().digest);
+}
+
 impl LocalWorld {
     pub(super) fn refresh_metrics(&self, scraped: RegionId, data_dir: &Path) {
         let world = &self.resources.world;
         let nodes: Vec<_> = self.regions.iter().flat_map(|region| region.running_nodes()).collect();
-        let own = nodes.iter().filter(|node| node.id.region == scraped);
-        let observer = own.max_by_key(|node| node.peers_up());
+        let own: Vec<_> = nodes.iter().filter(|node| node.id.region == scraped).cloned().collect();
+        let observer = own.iter().max_by_key(|node| node.peers_up());
         let up = observer.map_or(0, Node::peers_up);
         gauges::set_peers(observer.is_some(), up, world.nodes().len().saturating_sub(up + 1));
         // A killed region has no view of its own.
@@ -29,10 +43,10 @@ impl LocalWorld {
         if let Some(expiry) = nodes.iter().map(|node| node.mesh.certificate_expiry()).min() {
             gauges::certificate_expiry("mesh").set(expiry as f64);
         }
-        for zone in &world.zones {
-            gauges::set_shards(world, zone, &nodes);
+        for zone in world.zones_of(scraped) {
+            gauges::set_shards(world, zone, &own);
         }
-        gauges::set_tasks(&nodes);
+        gauges::set_tasks(&own);
         gauges::set_disk(data_dir);
         self.refresh_store_metrics(scraped);
     }
@@ -40,24 +54,23 @@ impl LocalWorld {
     /// Reports each replica like a datacenter of one server, so that the same alerts apply.
     fn refresh_store_metrics(&self, scraped: RegionId) {
         let (world, store) = (&self.resources.world, &self.resources.store);
+        replica::export_metrics(store, world, scraped);
         let replicas = replica::reports(store, world);
         for region in &world.regions {
             metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => region.name.clone())
                 .set(u8::from(replica::is_open(store, region.id)));
         }
-        for zone in &world.zones {
+        for zone in world.zones_of(scraped) {
             let spare = gauges::spare_replicas(zone, &replicas);
             gauges::set_quorum(zone, spare.is_some());
             if zone.offers(Durability::MultiRegion) {
                 gauges::store_redundant(zone, Durability::MultiRegion)
                     .set(u8::from(spare > Some(0)));
             }
-            let home = zone.regions.iter().copied().min_by_key(|region| *region != scraped);
-            let probes = home.into_iter().flat_map(|home| probe_shards(world, home));
-            for (kind, shard) in probes.filter(|(_, shard)| shard.zone == zone.id) {
-                let is_writable = replica::has_quorum(world, &replicas, shard);
-                gauges::store_available(kind).set(u8::from(is_writable));
-            }
+        }
+        for (kind, shard) in probe_shards(world, scraped) {
+            let is_writable = replica::has_quorum(world, &replicas, shard);
+            gauges::store_available(kind).set(u8::from(is_writable));
         }
     }
 }

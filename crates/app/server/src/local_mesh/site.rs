@@ -47,7 +47,7 @@ pub(super) struct SiteOptions {
     /// to embed the chat. May be repeated
     #[arg(long = "origin", value_name = "ORIGIN", requires = "url")]
     origins: Vec<Origin>,
-    /// Use this PEM certificate chain instead of ACME. SIGHUP reloads it
+    /// Use this PEM certificate chain instead of ACME. `hearth reload` reloads it
     #[arg(long, value_name = "FILE", requires = "url", requires = "tls_key")]
     tls_cert: Option<PathBuf>,
     /// The PEM private key of --tls-cert

@@ -45,7 +45,12 @@ pub(crate) async fn run(
     let mut checks = Checks::default();
     checks.record(Check::passed("config", format!("the files of {} are valid", context.name)));
     let hint = "start the node or read its log, and run this command on its machine";
-    checks.add("node", context.name.clone(), hint, check_readiness(context.common.admin.bind));
+    checks.add(
+        "node",
+        context.name.clone(),
+        hint,
+        check_readiness(admin_url(context.common.admin.bind)),
+    );
     check_mesh(&mut checks, &context)?;
     match &role {
         Role::Core(config) | Role::Worker(config) => {
@@ -78,7 +83,7 @@ pub(crate) async fn run(
     Ok(checks.run().await)
 }
 
-fn read_role(file: &Path, node: Option<&str>) -> anyhow::Result<Role> {
+pub(crate) fn read_role(file: &Path, node: Option<&str>) -> anyhow::Result<Role> {
     let core = match (CoreConfig::read_as(file, node), EdgeConfig::read_as(file, node)) {
         (Ok(core), _) => core,
         (Err(_), Ok(edge)) => return Ok(Role::Edge(edge)),
@@ -92,17 +97,21 @@ fn read_role(file: &Path, node: Option<&str>) -> anyhow::Result<Role> {
     Ok(if id.role == NodeRole::Worker { Role::Worker(core) } else { Role::Core(core) })
 }
 
-async fn check_readiness(mut admin: SocketAddr) -> anyhow::Result<String> {
+/// Returns the URL of an admin listener on its own machine.
+pub(crate) fn admin_url(mut bind: SocketAddr) -> String {
+    if bind.ip().is_unspecified() {
+        let (v4, v6) = (IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST));
+        bind.set_ip(if bind.is_ipv4() { v4 } else { v6 });
+    }
+    format!("http://{bind}")
+}
+
+pub(crate) async fn check_readiness(url: String) -> anyhow::Result<String> {
     #[derive(Deserialize)]
     struct Readiness {
         ready: bool,
         reasons: Vec<String>,
     }
-    if admin.ip().is_unspecified() {
-        let (v4, v6) = (IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST));
-        admin.set_ip(if admin.is_ipv4() { v4 } else { v6 });
-    }
-    let url = format!("http://{admin}");
     let response = Plain::new(Arc::new(OsNet)).call(Method::GET, &url, "/readyz", "none").await;
     let (_, body) = response.map_err(|error| anyhow!("not responding at {url}: {error}"))?;
     let Readiness { ready, reasons } =

@@ -13,6 +13,7 @@ impl Process {
     pub(super) fn declare_metrics(&self) {
         let (world, id) = (&self.shared.context.world, &self.shared.context.node);
         gauges::declare(world, std::slice::from_ref(id));
+        gauges::set_world(world.digests().digest);
         let addresses = self.shared.addresses.borrow().clone();
         for (node, _) in addresses.iter() {
             let name = world.region_name(node.region);

@@ -27,6 +27,7 @@ async fn start_with(
         listener,
         readiness: Arc::new(readiness),
         status,
+        scope: Scope::default(),
         refresh_metrics: Arc::new(|| ()),
         control,
         console: None,

@@ -19,8 +19,9 @@ pub(super) fn describe() {
     }
 }
 
-/// Registers every series of a process that runs `nodes`, at 0. Existing series keep their values.
+/// Registers every series of `nodes` in the current scope, at 0. Existing series keep their values.
 pub fn declare(world: &World, nodes: &[NodeId]) {
+    describe();
     for (name, kind, exported_by, labels, _) in METRICS {
         let is_exported = match exported_by {
             Nodes::All => true,
