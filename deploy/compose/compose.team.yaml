@@ -1,8 +1,13 @@
 # Runs a team's server. Its log has the link that creates the first admin. See docs/guides/team.md.
 #
-#   export HEARTH_URL=https://chat.example.org
-#   docker compose -f deploy/compose/compose.team.yaml up --build --detach
-#   docker compose -f deploy/compose/compose.team.yaml logs --follow
+#   cd deploy/compose
+#   printf '%s\n' COMPOSE_FILE=compose.team.yaml HEARTH_URL=https://chat.example.org >.env
+#   docker compose up --build --detach
+#   docker compose logs --follow
+#
+# Put files in ./config and further options in HEARTH_OPTIONS. To apply a changed file, run
+# `docker compose exec hearth hearth reload`. Do not send a signal with `docker kill`, because Docker
+# then no longer restarts the container.
 name: hearth-team
 
 services:
@@ -10,11 +15,11 @@ services:
     image: hearth
     build: { context: ../.., dockerfile: deploy/Dockerfile }
     pull_policy: never
-    command:
-      - up
-      - --url=${HEARTH_URL:?set it to the address of the server, such as https://chat.example.org}
-      - --listen=0.0.0.0:443
-      - --backup-to=file:///var/backups/hearth
+    command: >-
+      up --url=${HEARTH_URL:?set it to the address of the server, such as https://chat.example.org}
+      --listen=0.0.0.0:443 --backup-to=file:///var/backups/hearth ${HEARTH_OPTIONS:-}
+    # For credentials of a bucket, HEARTH_LOG and similar variables.
+    env_file: [{ path: .env, required: false }]
     environment:
       HEARTH_DATA: /var/lib/hearth/data
       HEARTH_WITNESS_DIR: /var/lib/hearth/witness
@@ -24,8 +29,14 @@ services:
     sysctls: { net.ipv4.ip_unprivileged_port_start: 80 }
     volumes:
       - data:/var/lib/hearth
+      # User 65532 must be able to read these files.
+      - ${HEARTH_CONFIG_DIR:-./config}:/etc/hearth:ro
       # Set HEARTH_BACKUPS to a directory on another disk that user 65532 owns.
       - ${HEARTH_BACKUPS:-backups}:/var/backups/hearth
+    healthcheck:
+      test: [CMD, hearth, ready]
+      interval: 10s
+      start_period: 5m
     restart: unless-stopped
     read_only: true
     tmpfs: [/tmp]
