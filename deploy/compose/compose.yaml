@@ -1,9 +1,9 @@
-# Runs a three-region mesh on a three-datacenter ScyllaDB cluster, all on one Docker host:
+# Runs a three-region mesh on a three-datacenter Cassandra cluster, all on one Docker host:
 #
 #   docker compose -f deploy/compose/compose.yaml up --build
 #   docker compose -f deploy/compose/compose.yaml run --rm setup    # prints the link that creates the first admin
 #
-# For Cassandra, add -f deploy/compose/compose.cassandra.yaml. These ports are published on 127.0.0.1:
+# For ScyllaDB, see compose.scylla.yaml. These ports are published on 127.0.0.1:
 #
 #   8081-8083  each region's edge, with the web client
 #   9401-9403  the admin port of each region's first core, with the console at /console/
@@ -15,11 +15,15 @@
 #
 # Do not use this in production: each datacenter has one server, all share one disk, and clients connect without TLS.
 # See docs/guides/deploy.md.
-name: hearth
+name: hearth-cassandra
 
 x-node: &node
   image: hearth
   volumes: [config:/config:ro]
+  healthcheck:
+    test: [CMD, hearth, ready]
+    interval: 10s
+    start_period: 5m
   restart: unless-stopped
   pull_policy: never
   read_only: true
@@ -39,14 +43,26 @@ x-edge: &edge
   depends_on:
     prepare: { condition: service_completed_successfully }
 
+x-cassandra: &cassandra
+  CASSANDRA_SEEDS: eu-west-store
+  CASSANDRA_ENDPOINT_SNITCH: GossipingPropertyFileSnitch
+  MAX_HEAP_SIZE: 768M
+  HEAP_NEWSIZE: 192M
+
 x-store: &store
-  image: scylladb/scylla:2025.4
+  image: cassandra:5.0
+  # The image has no variables for the two settings that Hearth requires.
+  entrypoint: [bash, -ec]
+  command:
+    - |
+      sed -i '/^commitlog_sync/d; /^paxos_variant/d' /etc/cassandra/cassandra.yaml
+      printf '\ncommitlog_sync: batch\npaxos_variant: v2\n' >> /etc/cassandra/cassandra.yaml
+      exec docker-entrypoint.sh cassandra -f
   healthcheck:
-    # `nodetool status` lists every server, so look for this one's own line.
-    test: ["CMD-SHELL", "nodetool status | grep -Eq \"^UN +$$(hostname -i) \""]
+    # A server opens its CQL port after it has joined the cluster.
+    test: [CMD, bash, -c, ": < /dev/tcp/127.0.0.1/9042"]
     interval: 5s
-    timeout: 10s
-    retries: 60
+    start_period: 10m
 
 x-redis: &redis
   image: redis:7
@@ -54,22 +70,22 @@ x-redis: &redis
   command: ["redis-server", "--save", "", "--appendonly", "no", "--maxmemory", "128mb", "--maxmemory-policy", "volatile-ttl"]
 
 services:
-  # Creates the CA, certificates, keys and configuration files on the first run, and renews the
-  # certificates on later runs.
+  # Writes each node's configuration, certificate and keys from trial/plan.toml. Later runs keep the keys.
   prepare:
-    build: { context: ../.., dockerfile: deploy/Dockerfile, target: shell }
-    user: root
-    entrypoint: ["/bin/sh", "-c", "/prepare.sh /config /world.toml && chown -R 65532:65532 /config"]
-    volumes:
-      - config:/config
-      - ./prepare.sh:/prepare.sh:ro
-      - ../../topology/worlds/three-regions.toml:/world.toml:ro
-
-  # Creates keyspaces and tables. Run it again after changing the world file.
-  schema:
     image: hearth
     build: { context: ../.., dockerfile: deploy/Dockerfile }
-    command: ["admin", "schema", "apply", "--config", "/config/eu-west-core-1/config.toml"]
+    pull_policy: never
+    command: [init, /plan/plan.toml, --out, /var/lib/hearth/hosts, --days, "1825"]
+    volumes:
+      # A new volume takes its owner from this directory of the image.
+      - config:/var/lib/hearth
+      - ./trial:/plan:ro
+
+  # Creates keyspaces and tables. Run it again after changing the plan.
+  schema:
+    image: hearth
+    pull_policy: never
+    command: ["admin", "schema", "apply", "--config", "/config/hosts/eu-west-core-1/core.toml"]
     volumes: [config:/config:ro]
     # A server accepts CQL connections a little after it has joined.
     restart: on-failure:10
@@ -83,14 +99,13 @@ services:
   setup:
     image: hearth
     profiles: [by-hand]
-    command: ["admin", "account", "setup", "--admin", "http://eu-west-core-1:9400", "--token-file", "/config/admin.token"]
+    command: ["admin", "account", "setup", "--admin", "http://eu-west-core-1:9400", "--token-file", "/config/hosts/secrets/admin.token"]
     volumes: [config:/config:ro]
 
   # Runs any other hearth command: docker compose run --rm admin …
   admin:
     image: hearth
     profiles: [by-hand]
-    environment: { HEARTH_DATA: /config }
     volumes: [config:/config:ro]
 
   prometheus:
@@ -117,53 +132,39 @@ services:
 
   eu-west-store:
     <<: *store
-    command:
-      - --seeds=eu-west-store
-      - --endpoint-snitch=GossipingPropertyFileSnitch
-      - --dc=eu-west
-      - --rack=rack1
-      - --smp=1
-      - --memory=1G
-      - --overprovisioned=1
-      # Sync to disk before acknowledging a write.
-      - --commitlog-sync=batch
-    volumes: [eu-west-data:/var/lib/scylla]
+    environment: { <<: *cassandra, CASSANDRA_DC: eu-west }
+    volumes: [eu-west-cassandra:/var/lib/cassandra]
 
   eu-west-redis:
     <<: *redis
 
   eu-west-core-1:
     <<: *core
-    command: ["core", "--config", "/config/eu-west-core-1/config.toml"]
+    command: [core]
+    environment: { HEARTH_CONFIG: /config/hosts/eu-west-core-1/core.toml }
     ports: ["127.0.0.1:9401:9400"]
 
   eu-west-core-2:
     <<: *core
-    command: ["core", "--config", "/config/eu-west-core-2/config.toml"]
+    command: [core]
+    environment: { HEARTH_CONFIG: /config/hosts/eu-west-core-2/core.toml }
 
   eu-west-worker:
     <<: *core
-    command: ["worker", "--config", "/config/eu-west-worker-1/config.toml"]
+    command: [worker]
+    environment: { HEARTH_CONFIG: /config/hosts/eu-west-worker/worker.toml }
     volumes: [config:/config:ro, eu-west-services:/var/lib/hearth]
 
   eu-west-edge:
     <<: *edge
-    command: ["edge", "--config", "/config/eu-west-edge-1/config.toml"]
+    command: [edge]
+    environment: { HEARTH_CONFIG: /config/hosts/eu-west-edge/edge.toml }
     ports: ["127.0.0.1:8081:8080"]
 
   us-east-store:
     <<: *store
-    command:
-      - --seeds=eu-west-store
-      - --endpoint-snitch=GossipingPropertyFileSnitch
-      - --dc=us-east
-      - --rack=rack1
-      - --smp=1
-      - --memory=1G
-      - --overprovisioned=1
-      # Sync to disk before acknowledging a write.
-      - --commitlog-sync=batch
-    volumes: [us-east-data:/var/lib/scylla]
+    environment: { <<: *cassandra, CASSANDRA_DC: us-east }
+    volumes: [us-east-cassandra:/var/lib/cassandra]
     # Servers must join the cluster one at a time.
     depends_on:
       eu-west-store: { condition: service_healthy }
@@ -173,36 +174,31 @@ services:
 
   us-east-core-1:
     <<: *core
-    command: ["core", "--config", "/config/us-east-core-1/config.toml"]
+    command: [core]
+    environment: { HEARTH_CONFIG: /config/hosts/us-east-core-1/core.toml }
     ports: ["127.0.0.1:9402:9400"]
 
   us-east-core-2:
     <<: *core
-    command: ["core", "--config", "/config/us-east-core-2/config.toml"]
+    command: [core]
+    environment: { HEARTH_CONFIG: /config/hosts/us-east-core-2/core.toml }
 
   us-east-worker:
     <<: *core
-    command: ["worker", "--config", "/config/us-east-worker-1/config.toml"]
+    command: [worker]
+    environment: { HEARTH_CONFIG: /config/hosts/us-east-worker/worker.toml }
     volumes: [config:/config:ro, us-east-services:/var/lib/hearth]
 
   us-east-edge:
     <<: *edge
-    command: ["edge", "--config", "/config/us-east-edge-1/config.toml"]
+    command: [edge]
+    environment: { HEARTH_CONFIG: /config/hosts/us-east-edge/edge.toml }
     ports: ["127.0.0.1:8082:8080"]
 
   ap-south-store:
     <<: *store
-    command:
-      - --seeds=eu-west-store
-      - --endpoint-snitch=GossipingPropertyFileSnitch
-      - --dc=ap-south
-      - --rack=rack1
-      - --smp=1
-      - --memory=1G
-      - --overprovisioned=1
-      # Sync to disk before acknowledging a write.
-      - --commitlog-sync=batch
-    volumes: [ap-south-data:/var/lib/scylla]
+    environment: { <<: *cassandra, CASSANDRA_DC: ap-south }
+    volumes: [ap-south-cassandra:/var/lib/cassandra]
     # Servers must join the cluster one at a time.
     depends_on:
       us-east-store: { condition: service_healthy }
@@ -212,29 +208,33 @@ services:
 
   ap-south-core-1:
     <<: *core
-    command: ["core", "--config", "/config/ap-south-core-1/config.toml"]
+    command: [core]
+    environment: { HEARTH_CONFIG: /config/hosts/ap-south-core-1/core.toml }
     ports: ["127.0.0.1:9403:9400"]
 
   ap-south-core-2:
     <<: *core
-    command: ["core", "--config", "/config/ap-south-core-2/config.toml"]
+    command: [core]
+    environment: { HEARTH_CONFIG: /config/hosts/ap-south-core-2/core.toml }
 
   ap-south-worker:
     <<: *core
-    command: ["worker", "--config", "/config/ap-south-worker-1/config.toml"]
+    command: [worker]
+    environment: { HEARTH_CONFIG: /config/hosts/ap-south-worker/worker.toml }
     volumes: [config:/config:ro, ap-south-services:/var/lib/hearth]
 
   ap-south-edge:
     <<: *edge
-    command: ["edge", "--config", "/config/ap-south-edge-1/config.toml"]
+    command: [edge]
+    environment: { HEARTH_CONFIG: /config/hosts/ap-south-edge/edge.toml }
     ports: ["127.0.0.1:8083:8080"]
 
 volumes:
   config:
   prometheus:
-  eu-west-data:
+  eu-west-cassandra:
   eu-west-services:
-  us-east-data:
+  us-east-cassandra:
   us-east-services:
-  ap-south-data:
+  ap-south-cassandra:
   ap-south-services:
