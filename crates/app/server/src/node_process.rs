@@ -353,7 +353,8 @@ impl Process {
         let net: Arc<dyn Net> = Arc::new(OsNet);
         let bind = context.mesh_bind(&shared.role.common().mesh);
         shared.is_resolving.store(true, Ordering::Relaxed);
-        let advertised = peers::resolve_own(&*net, &context.advertised, bind).await;
+        let addresses = shared.addresses.borrow().clone();
+        let advertised = peers::resolve_own(&*net, &context.advertised, bind, &addresses).await;
         shared.is_resolving.store(false, Ordering::Relaxed);
         let component = match &shared.role {
             Role::Core(config) => ComponentPlan::Core(self.core_plan(config).await?),

@@ -101,8 +101,8 @@ impl DialError {
 }
 
 /// Adds a peer from the operator's configuration, and starts dialing it if it is new.
-pub(crate) fn add_static(ctx: &Arc<NodeContext>, node: &NodeId, addr: SocketAddr) {
-    if ctx.peers.add_static(node, addr) {
+pub(crate) fn add_static(ctx: &Arc<NodeContext>, node: &NodeId, addrs: &[SocketAddr]) {
+    if ctx.peers.add_static(node, addrs) {
         ctx.spawn("dial", maintain_link(ctx.clone(), node.clone()));
     }
 }

@@ -159,7 +159,7 @@ async fn a_core_with_another_store_is_rejected_by_cores_and_by_their_edges() {
     core.set_world(WorldDigests::default());
     let stray = start("r2/core/1", Some(2));
     let dial = async |from: &Mesh, to: &Mesh| {
-        from.ctx().peers.add_static(to.node(), to.ctx().addr);
+        from.ctx().peers.add_static(to.node(), &[to.ctx().addr]);
         crate::dial::dial(from.ctx(), to.node()).await
     };
     dial(&edge, &core).await.unwrap();

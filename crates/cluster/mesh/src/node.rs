@@ -148,7 +148,7 @@ impl Mesh {
         ctx.spawn("clock", clock_watch::watch(ctx.clone()));
         ctx.spawn("accept", accept::accept(ctx.clone()));
         for (peer, addr) in peers {
-            dial::add_static(&ctx, &peer, addr);
+            dial::add_static(&ctx, &peer, &[addr]);
         }
         tracing::info!(node = %ctx.node, addr = %ctx.addr, incarnation, "mesh started");
         let (arrivals, report_arrivals) = (arrivals.into(), reports.into());
@@ -175,7 +175,12 @@ impl Mesh {
     /// Adds a seed peer that is dialed indefinitely. For a known peer, replaces its configured
     /// address.
     pub fn add_peer(&self, node: &NodeId, addr: SocketAddr) {
-        dial::add_static(self.ctx(), node, addr);
+        self.add_peer_at(node, &[addr]);
+    }
+
+    /// Like [`Mesh::add_peer`], for a peer with several addresses, which are tried in turn.
+    pub fn add_peer_at(&self, node: &NodeId, addrs: &[SocketAddr]) {
+        dial::add_static(self.ctx(), node, addrs);
     }
 
     /// Opens a channel to `peer`. Uses the direct link if it is healthy and not much slower than a

@@ -39,8 +39,8 @@ pub(crate) struct PeerTable {
 struct Peer {
     /// Whether an address has been recorded, which starts the peer's dial task.
     has_dial_task: bool,
-    /// The address configured by the operator.
-    static_addr: Option<SocketAddr>,
+    /// The addresses configured by the operator, sorted.
+    static_addrs: Vec<SocketAddr>,
     /// The latest known incarnation and its address, learned through gossip or from the peer's
     /// hello.
     learned: Option<(u64, SocketAddr)>,
@@ -107,10 +107,14 @@ impl PeerTable {
         self.changes.send_modify(|n| *n += 1);
     }
 
-    /// Sets a peer's configured address. Returns `true` if the peer is new.
-    pub(crate) fn add_static(&self, node: &NodeId, addr: SocketAddr) -> bool {
+    /// Sets a peer's configured addresses. Returns `true` if the peer is new.
+    pub(crate) fn add_static(&self, node: &NodeId, addrs: &[SocketAddr]) -> bool {
+        // A resolver may rotate them, which must not restart the attempts.
+        let mut addrs = addrs.to_vec();
+        addrs.sort_unstable();
         self.upsert(node, |peer| {
-            if peer.static_addr.replace(addr) != Some(addr) {
+            if peer.static_addrs != addrs {
+                peer.static_addrs = addrs;
                 // The peer may have moved, so dial again without waiting.
                 peer.failures = 0;
                 peer.dial_now.notify_one();
@@ -170,8 +174,8 @@ impl PeerTable {
             .collect()
     }
 
-    /// Returns the address for the next dial. Attempts alternate between the learned and the
-    /// configured address.
+    /// Returns the address for the next dial. Attempts cycle through the learned address and the
+    /// configured ones.
     pub(crate) fn address(&self, node: &NodeId) -> Option<SocketAddr> {
         self.peers.lock().get(node).and_then(|peer| peer.address(peer.failures))
     }
@@ -184,12 +188,7 @@ impl PeerTable {
     /// Returns whether any known peer has this IP address.
     pub(crate) fn is_known(&self, ip: IpAddr) -> bool {
         let ip = ip.to_canonical();
-        let is_at =
-            |addr: Option<SocketAddr>| addr.is_some_and(|addr| addr.ip().to_canonical() == ip);
-        self.peers
-            .lock()
-            .values()
-            .any(|peer| is_at(peer.static_addr) || is_at(peer.learned.map(|(_, addr)| addr)))
+        self.peers.lock().values().flat_map(Peer::addresses).any(|it| it.ip().to_canonical() == ip)
     }
 
     /// Returns a filter that exempts the addresses in this table.
@@ -289,7 +288,7 @@ impl PeerTable {
         let mut peers = self.peers.lock();
         let removable = peers
             .get(node)
-            .is_some_and(|peer| peer.link.is_none() && (is_pooled || peer.static_addr.is_none()));
+            .is_some_and(|peer| peer.link.is_none() && (is_pooled || peer.static_addrs.is_empty()));
         if removable {
             peers.remove(node);
         }
@@ -425,12 +424,17 @@ impl Peer {
     }
 
     fn address(&self, attempt: u32) -> Option<SocketAddr> {
+        let index = (attempt as usize).checked_rem(self.addresses().count())?;
+        self.addresses().nth(index)
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        // If the peer is on another machine, its loopback address would lead back to this one.
+        let is_elsewhere = self.static_addrs.iter().any(|addr| !net::is_local(addr.ip()));
         let learned = self.learned.map(|(_, addr)| addr);
-        if attempt.is_multiple_of(2) {
-            learned.or(self.static_addr)
-        } else {
-            self.static_addr.or(learned)
-        }
+        let learned = learned.filter(|addr| !(is_elsewhere && net::is_local(addr.ip())));
+        let others = self.static_addrs.iter().copied().filter(move |addr| Some(*addr) != learned);
+        learned.into_iter().chain(others)
     }
 }
 
@@ -506,7 +510,7 @@ mod tests {
         let [configured, first, second] =
             [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
         assert!(peers.address(&peer).is_none());
-        assert!(peers.add_static(&peer, configured));
+        assert!(peers.add_static(&peer, &[configured]));
         assert_eq!(peers.address(&peer), Some(configured));
         assert!(!peers.add_learned(&peer, 5, first));
         assert_eq!(peers.address(&peer), Some(first));
@@ -525,10 +529,27 @@ mod tests {
     }
 
     #[test]
+    fn every_address_of_a_remote_peer_is_dialed_except_an_announced_local_one() {
+        for announced in ["127.0.1.1:7400", "0.0.0.0:7400", "[::1]:7400"] {
+            let peers = PeerTable::new("r1/core/1".parse().unwrap());
+            let peer: NodeId = "r2/core/1".parse().unwrap();
+            let configured = [1, 2, 3].map(|host| SocketAddr::from(([10, 0, 0, host], 7400)));
+            peers.add_learned(&peer, 1, announced.parse().unwrap());
+            let mut resolved = configured;
+            for expected in configured.iter().cycle().take(6) {
+                resolved.rotate_left(1);
+                peers.add_static(&peer, &resolved);
+                assert_eq!(peers.address(&peer), Some(*expected));
+                peers.on_dial_failed(&peer, "no answer".to_owned());
+            }
+        }
+    }
+
+    #[test]
     fn only_a_report_that_omits_an_earlier_link_withdraws_it() {
         let [me, peer, a, b] = [1, 2, 3, 4].map(|n| format!("r{n}/core/1").parse().unwrap());
         let peers = PeerTable::new(me);
-        peers.add_static(&peer, SocketAddr::from(([127, 0, 0, 1], 1)));
+        peers.add_static(&peer, &[SocketAddr::from(([127, 0, 0, 1], 1))]);
         let report = |node: &NodeId| peers.on_report(&peer, vec![(node.clone(), 1)]);
         assert_eq!([&a, &a, &b].map(report), [false, false, true]);
     }
@@ -537,7 +558,7 @@ mod tests {
     fn a_node_is_not_added_to_its_own_peer_table() {
         let me: NodeId = "r1/core/1".parse().unwrap();
         let peers = PeerTable::new(me.clone());
-        assert!(!peers.add_static(&me, SocketAddr::from(([127, 0, 0, 1], 1))));
+        assert!(!peers.add_static(&me, &[SocketAddr::from(([127, 0, 0, 1], 1))]));
         assert!(peers.nodes().is_empty());
     }
 }

@@ -30,7 +30,8 @@ pub mod tcp;
 pub mod udp;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 pub use conditioned::ConditionedNet;
 pub use conditions::{Conditions, Gate};
@@ -39,6 +40,16 @@ pub use memory::MemoryNet;
 pub use os::OsNet;
 pub use tcp::{Listener, Stream};
 pub use udp::{Udp, VirtualUdp};
+
+/// Delay before [`Net::connect_any`] also tries the next address.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Returns whether the address leads to the machine that uses it, whichever that is.
+#[must_use]
+pub fn is_local(ip: IpAddr) -> bool {
+    let ip = ip.to_canonical();
+    ip.is_loopback() || ip.is_unspecified()
+}
 
 /// The source of a node's sockets.
 ///
@@ -64,6 +75,30 @@ pub trait Net: Send + Sync + 'static {
     /// # Errors
     /// Returns the OS error, for example connection refused, host unreachable or timed out.
     async fn connect(&self, to: SocketAddr) -> io::Result<Stream>;
+
+    /// Connects to whichever of a host's addresses accepts first. An attempt starts when the
+    /// previous one has failed or is slow ("Happy Eyeballs", RFC 8305, section 5). Cancel safe.
+    ///
+    /// # Errors
+    /// Returns the error of the attempt that failed last.
+    async fn connect_any(&self, addresses: &[SocketAddr]) -> io::Result<Stream> {
+        let (mut first, others) = match addresses {
+            [] => return Err(io::Error::new(io::ErrorKind::NotFound, "the host has no address")),
+            [only] => return self.connect(*only).await,
+            [first, others @ ..] => (self.connect(*first), others),
+        };
+        match tokio::time::timeout(ATTEMPT_DELAY, &mut first).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(_)) => return self.connect_any(others).await,
+            Err(_) => {}
+        }
+        let mut others = self.connect_any(others);
+        let (result, remaining) = tokio::select! {
+            result = &mut first => (result, others),
+            result = &mut others => (result, first),
+        };
+        if result.is_ok() { result } else { remaining.await }
+    }
 
     /// Resolves a host name. The addresses are in the resolver's order, and the list is never
     /// empty.

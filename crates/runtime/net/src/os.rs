@@ -1,7 +1,7 @@
 //! Sockets of the operating system.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use crate::{Listener, Net, Stream, Udp};
 
@@ -17,6 +17,19 @@ const UDP_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 /// written in one piece.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OsNet;
+
+impl OsNet {
+    /// Returns the address of this machine from which it reaches `peer`. Sends nothing.
+    ///
+    /// # Errors
+    /// Fails if there is no route to the peer.
+    pub fn source_address(peer: SocketAddr) -> io::Result<IpAddr> {
+        let domain = socket2::Domain::for_address(peer);
+        let socket = socket2::Socket::new(domain, socket2::Type::DGRAM, None)?;
+        socket.connect(&peer.into())?;
+        Ok(std::net::UdpSocket::from(socket).local_addr()?.ip())
+    }
+}
 
 #[async_trait::async_trait]
 impl Net for OsNet {

@@ -210,6 +210,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn addresses_that_refuse_or_never_respond_do_not_hide_a_working_one() {
+        let bind = || {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+            (socket.local_addr().unwrap(), socket)
+        };
+        let [(refusing, _closed), (silent, full), (working, open)] = [bind(), bind(), bind()];
+        let _listeners = [full.listen(0).unwrap(), open.listen(8).unwrap()];
+        // The kernel drops further handshakes while the accept queue is full.
+        let _queued = OsNet.connect(silent).await.unwrap();
+        let stream = OsNet.connect_any(&[refusing, silent, working, refusing]).await.unwrap();
+        assert_eq!(socket(&stream).peer_addr().unwrap(), working);
+        assert!(OsNet.connect_any(&[refusing, refusing]).await.is_err());
+    }
+
+    #[tokio::test]
     async fn a_host_name_resolves_and_an_unknown_name_is_an_error() {
         assert!(OsNet.lookup("localhost", 7).await.unwrap().iter().all(|a| a.port() == 7));
         assert!(OsNet.lookup("no-such-host.invalid", 7).await.is_err());

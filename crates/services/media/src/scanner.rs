@@ -40,13 +40,8 @@ async fn scan_with_clamd(
     port: u16,
     mut content: Body,
 ) -> io::Result<bool> {
-    let mut connected = Err(io::ErrorKind::NotFound.into());
-    for address in context.net.lookup(host, port).await? {
-        if connected.is_err() {
-            connected = context.net.connect(address).await;
-        }
-    }
-    let mut stream = connected?;
+    let addresses = context.net.lookup(host, port).await?;
+    let mut stream = context.net.connect_any(&addresses).await?;
     let mut sent = stream.write_all(b"zINSTREAM\0").await;
     while sent.is_ok()
         && let Some(chunk) = content.try_next().await.map_err(io::Error::other)?

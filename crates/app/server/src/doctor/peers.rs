@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::select_ok;
 use mesh::{ProbeReport, Prober};
 use topology::World;
 use wire::NodeId;
@@ -19,7 +20,7 @@ pub(crate) fn check_peer<'a>(
     world: &World,
     (node, prober): (&NodeId, &Arc<Prober>),
     peer: NodeId,
-    address: impl Future<Output = Result<SocketAddr, String>> + 'a,
+    addresses: impl Future<Output = Result<Vec<SocketAddr>, String>> + 'a,
 ) {
     let (from, to, prober) = (world.name_of(node), world.name_of(&peer), Arc::clone(prober));
     checks.add_many("reachability", format!("{from} cannot reach {to}"), HINT, async move {
@@ -28,18 +29,21 @@ pub(crate) fn check_peer<'a>(
             let clocks = Check::passed("clocks", "unreachable peers were not checked");
             vec![Check::failed("reachability", detail, hint), clocks]
         };
-        let address = match address.await {
-            Ok(address) => address,
+        let addresses = match addresses.await {
+            Ok(addresses) => addresses,
             Err(error) => return Ok(not_reached(error, "check DNS and the names in nodes.toml")),
         };
-        let mut result = prober.probe(&peer, address).await;
-        // One lost handshake is not a fault.
-        if !result.as_ref().is_ok_and(|report| report.inbound.is_ok()) {
-            result = prober.probe(&peer, address).await;
-        }
-        Ok(match result {
-            Ok(report) => assess(&from, &to, report),
-            Err(error) => not_reached(format!("{address}: {error}"), HINT),
+        let probe = async |address| {
+            let mut result = prober.probe(&peer, address).await;
+            // One lost handshake is not a fault.
+            if !result.as_ref().is_ok_and(|report| report.inbound.is_ok()) {
+                result = prober.probe(&peer, address).await;
+            }
+            result.map_err(|error| format!("{address}: {error}"))
+        };
+        Ok(match select_ok(addresses.into_iter().map(|it| Box::pin(probe(it)))).await {
+            Ok((report, _)) => assess(&from, &to, report),
+            Err(error) => not_reached(error, HINT),
         })
     });
 }

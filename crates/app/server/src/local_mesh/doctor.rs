@@ -179,7 +179,7 @@ fn check_peers(
         if is_counterpart { peer.region != core.region } else { peer.region == core.region }
     };
     for peer in resources.world.nodes().into_iter().filter(is_probed) {
-        let address = std::future::ready(Ok(resources.ports.mesh(&peer)));
+        let address = std::future::ready(Ok(vec![resources.ports.mesh(&peer)]));
         doctor::check_peer(checks, &resources.world, (core, &prober), peer, address);
     }
     Ok(())

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use mesh::{Membership, Mesh};
-use net::Net;
+use net::{Net, OsNet, is_local};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use topology::{Addresses, HostPort};
@@ -25,15 +25,35 @@ const FAILURES_BEFORE_WARNING: u64 = 60;
 
 /// Resolves the address that this node advertises to its peers, in the address family of `bind`.
 /// Retries indefinitely, because some platforms publish the name after the process has started.
-pub(crate) async fn resolve_own(net: &dyn Net, own: &HostPort, bind: SocketAddr) -> SocketAddr {
+pub(crate) async fn resolve_own(
+    net: &dyn Net,
+    own: &HostPort,
+    bind: SocketAddr,
+    addresses: &Addresses,
+) -> SocketAddr {
     let mut failures = 0;
-    loop {
+    let found = loop {
         match look_up(net, own, bind).await {
-            Ok(addr) => return addr,
+            Ok(found) => break found,
             Err(error) => record_failure(&mut failures, own, &error),
         }
         sleep(RETRY_INTERVAL).await;
+    };
+    if let Some(reachable) = found.iter().find(|addr| !is_local(addr.ip())) {
+        return *reachable;
     }
+    // Debian maps a machine's own name to 127.0.1.1, which is useless to other machines.
+    if !bind.ip().is_unspecified() {
+        return if is_local(bind.ip()) { found[0] } else { SocketAddr::new(bind.ip(), own.port) };
+    }
+    for (_, peer) in addresses.iter() {
+        let resolved = look_up(net, &peer.mesh, bind).await.unwrap_or_default();
+        let mut remote = resolved.into_iter().filter(|addr| !is_local(addr.ip()));
+        if let Some(ip) = remote.find_map(|addr| OsNet::source_address(addr).ok()) {
+            return SocketAddr::new(ip, own.port);
+        }
+    }
+    found[0]
 }
 
 /// Keeps the mesh's peer addresses up to date.
@@ -68,9 +88,9 @@ pub(crate) async fn refresh(
         let mut lookups = stream::iter(lookups).buffer_unordered(LOOKUPS_MAX);
         while let Some((node, target, found)) = lookups.next().await {
             match found {
-                Ok(addr) => {
+                Ok(addrs) => {
                     failures.remove(&node);
-                    mesh.add_peer(&node, addr);
+                    mesh.add_peer_at(&node, &addrs);
                 }
                 Err(error) => record_failure(failures.entry(node).or_default(), &target, &error),
             }
@@ -106,21 +126,24 @@ fn record_failure(failures: &mut u64, address: &HostPort, error: &str) {
     }
 }
 
+/// Returns all addresses of `target` in the family of `bind`, and at least one.
 pub(super) async fn look_up(
     net: &dyn Net,
     target: &HostPort,
     bind: SocketAddr,
-) -> Result<SocketAddr, String> {
-    let found = net.lookup(&target.host, target.port).await.map_err(|error| error.to_string())?;
-    let family = found.into_iter().find(|addr| addr.is_ipv4() == bind.is_ipv4());
-    let needed = if bind.is_ipv4() { "IPv4" } else { "IPv6" };
-    family.ok_or_else(|| format!("the host has no {needed} address, which [mesh] bind requires"))
+) -> Result<Vec<SocketAddr>, String> {
+    let mut found =
+        net.lookup(&target.host, target.port).await.map_err(|error| error.to_string())?;
+    found.retain(|addr| addr.is_ipv4() == bind.is_ipv4());
+    if found.is_empty() {
+        let needed = if bind.is_ipv4() { "IPv4" } else { "IPv6" };
+        return Err(format!("the host has no {needed} address, which [mesh] bind requires"));
+    }
+    Ok(found)
 }
 
 #[cfg(test)]
 mod tests {
-    use net::OsNet;
-
     use super::*;
 
     #[test]
@@ -140,11 +163,28 @@ mod tests {
 
     #[tokio::test]
     async fn the_advertised_address_has_the_family_of_the_bind_address() {
+        let none = Addresses::default();
         let (four, six) = ("0.0.0.0:1".parse().unwrap(), "[::]:1".parse().unwrap());
         let host: HostPort = "127.0.0.1:7400".parse().unwrap();
-        assert_eq!(resolve_own(&OsNet, &host, four).await.to_string(), "127.0.0.1:7400");
+        assert_eq!(resolve_own(&OsNet, &host, four, &none).await.to_string(), "127.0.0.1:7400");
         assert!(look_up(&OsNet, &host, six).await.unwrap_err().contains("no IPv6 address"));
         let host: HostPort = "[::1]:7400".parse().unwrap();
-        assert_eq!(resolve_own(&OsNet, &host, six).await.to_string(), "[::1]:7400");
+        assert_eq!(resolve_own(&OsNet, &host, six, &none).await.to_string(), "[::1]:7400");
+    }
+
+    #[tokio::test]
+    async fn a_loopback_address_is_announced_only_to_peers_on_this_machine() {
+        let announced = async |bind: &str, peer: &str| {
+            let nodes = format!("[[node]]\nid = 'eu-west/core/2'\nmesh = '{peer}'");
+            let nodes = Addresses::parse(&nodes, &topology::World::default_world()).unwrap();
+            let own = "127.0.1.1:7400".parse().unwrap();
+            resolve_own(&OsNet, &own, bind.parse().unwrap(), &nodes).await.to_string()
+        };
+        assert_eq!(announced("0.0.0.0:7400", "127.0.0.1:7401").await, "127.0.1.1:7400");
+        assert_eq!(announced("10.0.0.1:7400", "10.0.0.2:7400").await, "10.0.0.1:7400");
+        // The `hosts` suite covers this case on machines that have no route.
+        if let Ok(own) = OsNet::source_address("192.0.2.1:7400".parse().unwrap()) {
+            assert_eq!(announced("0.0.0.0:7400", "192.0.2.1:7400").await, format!("{own}:7400"));
+        }
     }
 }

@@ -134,24 +134,16 @@ impl tower::Service<Uri> for Connector {
     }
 }
 
-/// Connects to `http://host:port` or `https://host:port`, trying each of the host's addresses in
-/// turn. Uses TLS for `https`. Cancel safe.
+/// Connects to `http://host:port` or `https://host:port`, at any of the host's addresses.
+/// Uses TLS for `https`. Cancel safe.
 ///
 /// # Errors
 /// Fails if no address accepts the connection or the host's certificate cannot be verified.
 pub async fn connect(net: &dyn net::Net, trust: &Trust, url: &str) -> io::Result<net::Stream> {
     let edge = authority(url)
         .map_err(|reason| io::Error::new(io::ErrorKind::InvalidInput, format!("{url} {reason}")))?;
-    let mut last_error =
-        io::Error::new(io::ErrorKind::NotFound, "the host name resolved to no address");
-    for address in net.lookup(&edge.host, edge.port).await? {
-        match net.connect(address).await {
-            Ok(stream) if edge.tls => return trust.handshake(&edge.host, stream).await,
-            Ok(stream) => return Ok(stream),
-            Err(error) => last_error = error,
-        }
-    }
-    Err(last_error)
+    let stream = net.connect_any(&net.lookup(&edge.host, edge.port).await?).await?;
+    if edge.tls { trust.handshake(&edge.host, stream).await } else { Ok(stream) }
 }
 
 /// Adapts a stream to hyper's connection traits.

@@ -25,7 +25,7 @@ use wire::command::Refusal;
 
 use super::rules;
 
-/// Timeout for the DNS lookup and for each connection attempt.
+/// Timeout for the DNS lookup and for connecting.
 const STEP_TIMEOUT: Duration = Duration::from_secs(4);
 const LOOKUPS_MAX: NonZeroUsize = NonZeroUsize::new(256).expect("the value is non-zero");
 
@@ -86,15 +86,12 @@ impl Connector {
     }
 
     async fn connect(self, url: Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {
-        let mut failure = io::Error::other("the host name does not resolve");
-        for address in self.resolve(&url).await? {
-            match timeout(STEP_TIMEOUT, self.net.connect(address)).await {
-                Ok(Ok(stream)) => return Ok(Socket(TokioIo::new(stream))),
-                Ok(Err(error)) => failure = error,
-                Err(elapsed) => failure = elapsed.into(),
-            }
+        let addresses = self.resolve(&url).await?;
+        if addresses.is_empty() {
+            return Err(io::Error::other("the host name does not resolve").into());
         }
-        Err(failure.into())
+        let connected = timeout(STEP_TIMEOUT, self.net.connect_any(&addresses)).await;
+        Ok(Socket(TokioIo::new(connected.map_err(io::Error::from)??)))
     }
 }
 

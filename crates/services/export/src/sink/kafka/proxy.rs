@@ -116,12 +116,5 @@ async fn reply(client: &mut Stream, code: u8) -> io::Result<()> {
 }
 
 async fn connect(host: &str, port: u16) -> io::Result<Stream> {
-    let mut failure = io::ErrorKind::NotFound.into();
-    for address in OsNet.lookup(host, port).await? {
-        match OsNet.connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
+    OsNet.connect_any(&OsNet.lookup(host, port).await?).await
 }
