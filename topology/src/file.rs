@@ -4,7 +4,7 @@
 mod check;
 mod sections;
 
-use config::{ConfigErrors, Field, Section as _};
+use config::{ConfigErrors, Field, Section as _, Table};
 
 use crate::world::{SHIPPED, World};
 
@@ -20,6 +20,13 @@ impl World {
         config::parse(text, |root| {
             Some(check::world(root.accept_single_tables().read()?, root.errors()))
         })
+    }
+
+    /// Reads the world from a file that has further keys, which the caller must check.
+    #[must_use]
+    pub fn read(root: &Table<'_>) -> Option<Self> {
+        let file = sections::WorldFile::read(&root.accept_single_tables())?;
+        Some(check::world(file, root.errors()))
     }
 
     /// Returns the three-region world that `hearth up` uses by default.

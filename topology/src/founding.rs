@@ -73,7 +73,7 @@ enum Value {
 /// value and the new one.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the world differs from the founding record of the existing data: {}", .0.join("; "))]
-pub struct FoundingMismatch(Vec<String>);
+pub struct FoundingMismatch(pub Vec<String>);
 
 impl Founding {
     /// Returns the record of a mesh that starts with this world.

@@ -11,7 +11,7 @@ use clap::error::ErrorKind;
 use clap::{CommandFactory as _, Parser, Subcommand};
 use control_api::out;
 use control_api::runtime::block_on;
-use server::{backup_command, export_command, local_mesh, node_process};
+use server::{backup_command, export_command, init_command, local_mesh, node_process};
 
 use crate::commands::{
     admin, check, completions, console, conversation, region, sessions, sim, token,
@@ -54,6 +54,7 @@ enum Command {
     #[command(subcommand)]
     Topology(check::Command),
     Sim(sim::Options),
+    Init(init_command::Options),
     Core(node_process::CoreOptions),
     Edge(node_process::EdgeOptions),
     Worker(node_process::WorkerOptions),
@@ -121,6 +122,7 @@ impl Cli {
             Command::Link(command) => block_on(region::link(command)),
             Command::Topology(command) => check::run(&command),
             Command::Sim(options) => sim::run(options),
+            Command::Init(options) => init_command::run(&options),
             Command::Core(options) => node_process::core(&options),
             Command::Edge(options) => node_process::edge(&options),
             Command::Worker(options) => node_process::worker(&options),

@@ -11,6 +11,7 @@
 //! | `status`, `gauges`, `observation` | report a node's state to `/status`, `/metrics` and the console |
 //! | `traces` | exports spans to an OpenTelemetry collector |
 //! | [`doctor_command`], `doctor` | test everything that a node depends on |
+//! | [`init_command`] | `hearth init`: the files of every machine of a deployment |
 //! | [`authority`] | stores the certificate authority of a mesh |
 //! | [`backup_command`], [`encryption_command`], [`export_command`], [`region_command`], [`schema_command`] | the commands that connect directly to the store |
 //!
@@ -30,6 +31,7 @@ pub mod encryption_command;
 pub mod export_command;
 mod founding;
 mod gauges;
+pub mod init_command;
 mod limits;
 pub mod local_mesh;
 pub mod node_process;

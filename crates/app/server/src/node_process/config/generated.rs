@@ -20,6 +20,7 @@ commented example file, and `hearth topology check FILE` validates a world file.
 | File | Read by |
 |---|---|
 | [World file](#world-file) | all nodes, and `hearth up --world` |
+| [Plan](#plan) | `hearth init` |
 | [nodes.toml](#nodestoml) | all nodes |
 | [Keys for all nodes](#keys-for-all-nodes) | `--config` of `hearth core`, `hearth worker` and `hearth edge` |
 | [Core and worker](#core-and-worker) | `hearth core --config` and `hearth worker --config` |
@@ -37,6 +38,11 @@ fn reference() -> String {
             "World file",
             "The regions, zones and tenants of a mesh. All nodes must use the same file.",
             topology::file::FIELDS,
+        ),
+        (
+            "Plan",
+            "A [plan](../guides/deploy.md) has the keys of a world file, and these.",
+            crate::init_command::plan::PlanFile::FIELDS,
         ),
         ("nodes.toml", "The addresses of all nodes in the mesh.", topology::addresses::FIELDS),
         (

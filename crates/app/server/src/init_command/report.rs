@@ -1,0 +1,179 @@
+//! Lists what a run has changed, and derives the operator's next steps from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::Path;
+
+use serde::Serialize;
+use topology::{RegionState, World};
+
+use super::output::{Change, SECRETS};
+use super::plan::{DatabaseKind, Plan, Role};
+use super::secrets::SETUP_FILE;
+use crate::node_process::reload::without_tenants;
+
+const DATABASE_FILES: [&str; 2] = ["cassandra/cassandra.yaml", "scylla/scylla.yaml"];
+
+/// The result of a run.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Report {
+    /// The changes by folder and file.
+    pub(super) folders: BTreeMap<String, BTreeMap<String, Change>>,
+    pub(super) next: Vec<String>,
+}
+
+impl Report {
+    pub(super) fn new(
+        plan: &Plan,
+        previous: Option<&World>,
+        dir: &Path,
+        changes: BTreeMap<String, Change>,
+    ) -> Self {
+        let needs_setup = matches!(changes.get(SETUP_FILE), Some(Change::Added | Change::Updated));
+        let mut report = Self::default();
+        for (path, change) in changes {
+            let (folder, file) = path.split_once('/').expect("every file is in a folder");
+            report.folders.entry(folder.to_owned()).or_default().insert(file.to_owned(), change);
+        }
+        let has_new_topology = previous.map(without_tenants) != Some(without_tenants(&plan.world));
+        let core = plan.hosts.iter().find(|host| host.has(Role::Core)).expect("the plan is valid");
+        let config = dir.join(core.path("core.toml"));
+        let region_change = region_change(&plan.world, previous);
+        if let Some(command) = &region_change {
+            report.next.push(format!(
+                "Follow `hearth region {command} --config {}`, which determines when to install \
+                 and restart the nodes below (docs/guides/regions.md).",
+                config.display()
+            ));
+        }
+        report.add_installation();
+        if needs_setup {
+            let repair = match plan.database.kind {
+                DatabaseKind::Cassandra => {
+                    ", then `nodetool repair --full system_auth` on each server"
+                }
+                DatabaseKind::ScyllaDb => "",
+            };
+            let file = dir.join(SETUP_FILE);
+            report.next.push(format!("Run {} with cqlsh as a superuser{repair}.", file.display()));
+        }
+        if has_new_topology && region_change.is_none() {
+            report.next.push(format!(
+                "On {}, run `hearth admin schema apply --config /etc/hearth/core.toml`.",
+                *core.name
+            ));
+        }
+        report.add_starts(has_new_topology);
+        report
+    }
+
+    fn add_installation(&mut self) {
+        for role in [Role::Edge, Role::Worker, Role::Core] {
+            let hosts = self.hosts(Change::Removed, |file| file == format!("{role}.toml"));
+            let action = format!(
+                "run `systemctl disable --now hearth@{role}` and delete /etc/hearth/{role}"
+            );
+            self.add_step(&hosts, &action);
+        }
+        let is_server = |file: &str| DATABASE_FILES.contains(&file);
+        let removed = self.hosts(Change::Removed, is_server);
+        self.add_step(&removed, "run `nodetool decommission` and erase the database's disks");
+        let changed = &self.hosts(Change::Added, |_| true) | &self.hosts(Change::Updated, |_| true);
+        self.add_step(&changed, "copy the machine's folder there and run its install.sh as root");
+        let added = self.hosts(Change::Added, is_server);
+        self.add_step(&added, "start the database, one server at a time");
+        let is_of_server =
+            |file: &str| file.starts_with("cassandra/") || file.starts_with("scylla/");
+        let updated = self.hosts(Change::Updated, is_of_server);
+        self.add_step(&updated, "restart the database, one server at a time");
+    }
+
+    fn add_starts(&mut self, has_new_topology: bool) {
+        for role in [Role::Core, Role::Worker, Role::Edge] {
+            let config = format!("{role}.toml");
+            let added = self.hosts(Change::Added, |file| file == config);
+            self.add_step(
+                &added,
+                &format!("run `systemctl enable --now --no-block hearth@{role}`"),
+            );
+            // A running node reloads the certificates, the other nodes' addresses and the tenants.
+            let needs_restart = |file: &str| match file.strip_prefix(&format!("{role}/")) {
+                Some("world.toml") => has_new_topology,
+                Some(name) => ["admin.token", "stream.pem"].contains(&name) || is_settings(name),
+                None => file == config,
+            };
+            let updated = self.hosts(Change::Updated, needs_restart);
+            self.add_step(
+                &updated,
+                &format!("run `systemctl restart hearth@{role}`, one at a time"),
+            );
+        }
+    }
+
+    /// Returns the hosts on which a matching file has this change.
+    fn hosts(&self, change: Change, is_match: impl Fn(&str) -> bool) -> BTreeSet<String> {
+        let has_match = |files: &BTreeMap<String, Change>| {
+            files.iter().any(|(file, it)| *it == change && is_match(file))
+        };
+        let hosts =
+            self.folders.iter().filter(|(name, files)| *name != SECRETS && has_match(files));
+        hosts.map(|(name, _)| name.clone()).collect()
+    }
+
+    fn add_step(&mut self, hosts: &BTreeSet<String>, action: &str) {
+        if !hosts.is_empty() {
+            let hosts: Vec<_> = hosts.iter().map(String::as_str).collect();
+            self.next.push(format!("On {}, {action}.", hosts.join(", ")));
+        }
+    }
+}
+
+fn is_settings(name: &str) -> bool {
+    name.ends_with(".toml") && name != "nodes.toml"
+}
+
+/// Returns the arguments of `hearth region` if a region is being added or removed.
+fn region_change(world: &World, previous: Option<&World>) -> Option<String> {
+    world.regions.iter().chain(&world.retired).find_map(|region| {
+        let before = previous?.any_region(region.id).map(|region| region.state);
+        let verb = match (before, region.state) {
+            (_, RegionState::Joining) | (Some(RegionState::Joining), RegionState::Active) => "add",
+            (_, RegionState::Leaving) | (Some(RegionState::Leaving), RegionState::Retired) => {
+                "remove"
+            }
+            (_, RegionState::Active | RegionState::Retired) => return None,
+        };
+        Some(format!("{verb} {}", region.name))
+    })
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut lines = Vec::new();
+        for (folder, files) in &self.folders {
+            let verbs = [
+                (Change::Added, "added"),
+                (Change::Updated, "updated"),
+                (Change::Removed, "removed"),
+                (Change::KeptEdit, "kept your edits to"),
+            ];
+            for (change, verb) in verbs {
+                let names = files.iter().filter(|(_, it)| **it == change);
+                let names: Vec<_> = names.map(|(name, _)| name.as_str()).collect();
+                if names.contains(&"install.sh")
+                    && matches!(change, Change::Added | Change::Removed)
+                {
+                    lines.push(format!("{folder}: {verb}"));
+                } else if !names.is_empty() {
+                    lines.push(format!("{folder}: {verb} {}", names.join(", ")));
+                }
+            }
+        }
+        if lines.is_empty() {
+            lines.push("nothing changed".to_owned());
+        }
+        lines.extend((!self.next.is_empty()).then(|| "\nNext:".to_owned()));
+        lines.extend((1..).zip(&self.next).map(|(number, step)| format!("{number}. {step}")));
+        f.write_str(&lines.join("\n"))
+    }
+}

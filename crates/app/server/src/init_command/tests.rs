@@ -1,0 +1,199 @@
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use wire::NodeRole;
+
+use super::*;
+use crate::node_process::config::{CoreConfig, EdgeConfig};
+use crate::node_process::context::NodeContext;
+
+struct Fixture(tempfile::TempDir);
+
+impl Fixture {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn path(&self, file: &str) -> PathBuf {
+        self.0.path().join("out").join(file)
+    }
+
+    fn run(&self, plan: &str, force: bool) -> Result<String, String> {
+        let path = self.0.path().join("plan.toml");
+        fs::write(&path, plan).unwrap();
+        let report = generate(&path, &self.path(""), 90, force);
+        report.map(|report| report.to_string()).map_err(|error| format!("{error:#}"))
+    }
+
+    fn files(&self) -> BTreeMap<String, String> {
+        let (mut files, mut paths) = (BTreeMap::new(), vec![self.path("")]);
+        while let Some(path) = paths.pop() {
+            assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "{path:?}");
+            if path.is_dir() {
+                paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            } else {
+                let name = path.strip_prefix(self.path("")).unwrap().display().to_string();
+                files.insert(name, fs::read_to_string(&path).unwrap());
+            }
+        }
+        files
+    }
+}
+
+fn host(name: &str, address: &str, role: &str) -> String {
+    format!(
+        "[[host]]\nname = '{name}'\nregion = 'eu-west'\naddress = '{address}'\nroles = ['{role}']\n"
+    )
+}
+
+#[test]
+fn nodes_accept_their_folders_and_each_secret_goes_only_where_it_is_read() {
+    let init = Fixture::new();
+    fs::write(init.0.path().join("chat.pem"), "of the edges").unwrap();
+    let settings = "[settings.edge]\ntls_cert = 'chat.pem'\ntls_key = '/etc/ssl/chat.key'\n";
+    init.run(&format!("{EXAMPLE}{settings}"), false).unwrap();
+    let core = CoreConfig::read(&init.path("us-2/core.toml")).unwrap();
+    let context = NodeContext::read(&core.common, NodeRole::Core).unwrap();
+    crate::node_process::store::options(&core, &context.world, context.node.region).unwrap();
+    let edge = EdgeConfig::read_as(&init.path("us-2/edge.toml"), None).unwrap();
+    let context = NodeContext::read(&edge.common, NodeRole::Edge).unwrap();
+    assert_eq!(context.advertised.to_string(), "10.2.0.12:7401");
+    assert_eq!(fs::read_to_string(edge.edge.tls_cert.unwrap()).unwrap(), "of the edges");
+
+    let files = init.files();
+    let holders = |secret: &str| -> Vec<&str> {
+        let secret = files[&format!("secrets/{secret}")].trim();
+        let copies = files.iter().filter(|(_, text)| text.contains(secret));
+        let of_hosts = copies.filter(|(path, _)| !path.starts_with("secrets/"));
+        of_hosts.map(|(path, _)| path.rsplit_once('/').unwrap().0).collect()
+    };
+    assert_eq!(holders("database.password"), ["ap-2/core", "eu-2/core", "us-2/core"]);
+    assert_eq!(holders("stream.pem"), ["ap-2/edge", "eu-2/edge", "us-2/edge"]);
+    for secret in ["ca.key.pem", "database-ca.key.pem", "database-admin.password"] {
+        assert_eq!(holders(secret), [""; 0], "{secret}");
+    }
+}
+
+#[test]
+fn adding_moving_and_removing_a_host_changes_only_the_list_of_nodes_elsewhere() {
+    let init = Fixture::new();
+    init.run(EXAMPLE, false).unwrap();
+    let first = init.files();
+    assert_eq!(init.run(EXAMPLE, false).unwrap(), "nothing changed");
+    for (address, step) in [("10.1.0.13", "enable --now --no-block"), ("eu-3.internal", "restart")]
+    {
+        let report =
+            init.run(&(EXAMPLE.to_owned() + &host("eu-3", address, "core")), false).unwrap();
+        let steps: Vec<_> = report.lines().filter(|line| line.contains("systemctl")).collect();
+        assert_eq!(steps.len(), 1, "{report}");
+        assert!(
+            steps[0].contains(&format!("On eu-3, run `systemctl {step} hearth@core`")),
+            "{report}"
+        );
+        let now = init.files();
+        for (path, _) in first.iter().filter(|(path, text)| now[*path] != **text) {
+            assert!(path.ends_with("/nodes.toml") || path == "state.json", "{path}");
+        }
+    }
+    assert!(init.run(EXAMPLE, false).unwrap().contains("eu-3: removed"));
+    assert_eq!(init.files(), first);
+    assert!(!init.path("eu-3").exists());
+}
+
+#[test]
+fn a_later_database_server_is_never_its_own_seed() {
+    for (kind, yaml) in
+        [("cassandra", "cassandra/cassandra.yaml"), ("scylladb", "scylla/scylla.yaml")]
+    {
+        let init = Fixture::new();
+        let plan = EXAMPLE.replace("type = \"cassandra\"", &format!("type = '{kind}'"));
+        let plan =
+            plan + "[settings.database]\nnum_tokens = 4\n" + &host("a", "10.1.0.9", "database");
+        init.run(&plan.replace(&host("a", "10.1.0.9", "database"), ""), false).unwrap();
+        let report = init.run(&plan, false).unwrap();
+        assert!(report.starts_with("a: added\n\nNext"), "{report}");
+        init.run(&plan.replace("\"eu-1\"", "'b'").replace("10.1.0.11", "10.1.0.8"), false).unwrap();
+        let settings = &init.files()[&format!("a/{yaml}")];
+        assert!(settings.contains("seeds: \"10.3.0.11,10.2.0.11\""), "{settings}");
+        assert_eq!(settings.lines().filter(|it| it.starts_with("num_tokens")).count(), 1);
+        assert!(settings.contains("num_tokens: 4"), "{settings}");
+    }
+}
+
+#[test]
+fn a_mistake_gets_its_line_and_a_hint_and_nothing_is_written() {
+    for (right, wrong, hint) in [
+        ("region = \"us-east\"", "region = 'us-eest'", "did you mean \"us-east\""),
+        ("address = \"10.2.0.12\"", "address = '10.1.0.12'", "list each machine once"),
+        ("address = \"10.2.0.12\"", "address = '10.2.0.300'", "IP address or host name"),
+        ("address = \"10.2.0.12\"", "address = '127.0.1.1'", "do not mix loopback"),
+        ("name = \"us-2\"", "name = 'eu-2'", "unique name"),
+        ("name = \"us-2\"", "name = '../up'", "a-z, 0-9 and -"),
+        ("roles = [\"database\"]", "roles = ['db']", "expected one of"),
+        ("url = \"http://10.2.0.12:8080\"", "url = '10.2.0.12'", "http://host:port"),
+        ("lat = 39.04", "lat = 390", "from -90 to 90"),
+        ("[database]", "[databse]", "did you mean \"database\""),
+        ("# [settings.edge]", "[settings]\nlog.levl = 'debug'", "did you mean \"log.level\""),
+        ("# [settings.edge]", "[settings]\nadmin.bind = 'here'", "example: bind"),
+        ("# [settings.edge]", "[settings]\nservices.file = 'absent'", "beside the plan"),
+    ] {
+        let init = Fixture::new();
+        let line = EXAMPLE.lines().position(|it| it == right).unwrap() + wrong.lines().count();
+        let error = init.run(&EXAMPLE.replacen(right, wrong, 1), false).unwrap_err();
+        assert!(error.contains(&format!("plan.toml, line {line}: ")), "{wrong}: {error}");
+        assert!(error.contains(hint) && !error.contains(" | "), "{wrong}: {error}");
+        assert!(!init.path("").exists(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_new_region_must_join_and_keep_the_founding_regions() {
+    let init = Fixture::new();
+    init.run(EXAMPLE, false).unwrap();
+    let hosts = host("n-1", "10.4.0.1", "core") + &host("n-2", "10.4.0.2", "database");
+    let plan = EXAMPLE.replace("\"ap-south\"]", "'ap-south', 'north']\n#founding")
+        + &hosts.replace("eu-west", "north")
+        + "[[region]]\nid = 4\nname = 'north'\nlat = 59\nlon = 18\n";
+    let error = init.run(&plan, false).unwrap_err();
+    assert!(error.contains("set founding_regions") && error.contains("\"joining\""), "{error}");
+    let founding = "founding_regions = ['eu-west', 'us-east', 'ap-south']";
+    let report =
+        init.run(&(plan.replace("#founding", founding) + "state = 'joining'"), false).unwrap();
+    assert!(report.contains("hearth region add north") && !report.contains("schema"), "{report}");
+}
+
+#[test]
+fn edits_and_secrets_are_replaced_only_with_force() {
+    let init = Fixture::new();
+    init.run(EXAMPLE, false).unwrap();
+    fs::write(init.path("eu-2/core.toml"), "edited").unwrap();
+    assert_eq!(init.run(EXAMPLE, false).unwrap(), "eu-2: kept your edits to core.toml");
+    let (before, plan) = (init.files(), format!("{EXAMPLE}[settings.log]\nlevel = 'debug'"));
+    assert!(init.run(&plan, false).unwrap_err().contains("eu-2/core.toml would be lost"));
+    assert_eq!(init.files(), before);
+    init.run(&plan, true).unwrap();
+    assert!(init.files()["eu-2/core.toml"].contains("debug"));
+
+    fs::remove_file(init.path("secrets/ca.key.pem")).unwrap();
+    assert!(init.run(&plan, false).unwrap_err().contains("ca.key.pem is missing"));
+}
+
+#[test]
+fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
+    let init = Fixture::new();
+    init.run(EXAMPLE, false).unwrap();
+    let first = init.files();
+    let serial = mesh::serial_of_pem(&first["eu-2/edge/node.pem"]).unwrap();
+    fs::write(init.path("secrets/revoked.txt"), serial).unwrap();
+    let ca = crate::authority::load(&init.path("secrets")).unwrap();
+    let expiring = ca.issue_pem(&"r2/core/us-2".parse().unwrap(), 0).unwrap();
+    fs::write(init.path("us-2/core/node.pem"), &expiring.cert).unwrap();
+    fs::write(init.path("us-2/core/node.key.pem"), &expiring.key).unwrap();
+    assert!(!init.run(EXAMPLE, false).unwrap().contains("restart"));
+    let now = init.files();
+    let renewed =
+        now.keys().filter(|path| path.ends_with("/node.pem") && now[*path] != first[*path]);
+    assert_eq!(renewed.collect::<Vec<_>>(), ["eu-2/edge/node.pem", "us-2/core/node.pem"]);
+    assert_ne!(now["us-2/core/node.pem"], expiring.cert);
+}
