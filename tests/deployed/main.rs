@@ -10,6 +10,7 @@ mod alerts;
 mod cql;
 mod disk;
 mod growing;
+mod hosts;
 mod kubernetes;
 mod lifecycle;
 mod losses;

@@ -211,7 +211,7 @@ impl Deployment {
         deployment
     }
 
-    /// Performs the setup steps from docs/guides/deploy.md.
+    /// Writes the files of all nodes, without `hearth init`.
     fn prepare(&mut self, reaper: &Arc<Reaper>, cores: u8) {
         let kms = "[[key]]\nzone = 'global'\nkms = { kind = 'file', path = 'global.key' }";
         self.write_secret("kms.toml", kms);

@@ -30,6 +30,9 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(60);
 const TENANT: &str = "demo";
 const TOKEN_TTL_S: u64 = 3_600;
 
+/// Returns the body of the next message.
+pub type Texts = Arc<dyn Fn() -> String + Send + Sync>;
+
 /// A group and its home region.
 #[derive(Clone, Debug)]
 pub struct Group {
@@ -119,6 +122,17 @@ impl Load {
     /// # Panics
     /// Panics if the mesh rejects the setup.
     pub async fn start_at(keys: &Path, edges: Vec<Vec<String>>, trust: Trust, pace: Pace) -> Self {
+        Self::start_with_texts(keys, edges, trust, pace, None).await
+    }
+
+    /// Like [`Load::start_at`], with the bodies of the messages from `texts`.
+    pub async fn start_with_texts(
+        keys: &Path,
+        edges: Vec<Vec<String>>,
+        trust: Trust,
+        pace: Pace,
+        texts: Option<Texts>,
+    ) -> Self {
         let issuer = DevIssuer::load(keys).expect("the development key exists");
         let clients = ClientFactory { issuer, edges, trust };
         let groups = create_groups(&clients, pace).await;
@@ -144,7 +158,7 @@ impl Load {
             watchers: watchers.expect("an edge accepts each watcher"),
             histories: (1..=REGIONS.len()).map(history).collect(),
         };
-        load.start_writers(&clients, pace);
+        load.start_writers(&clients, pace, texts.as_ref());
         let started = Instant::now();
         for home in 1..=REGIONS.len() {
             load.until_acked(home, started).await;
@@ -152,7 +166,7 @@ impl Load {
         load
     }
 
-    fn start_writers(&mut self, clients: &ClientFactory, pace: Pace) {
+    fn start_writers(&mut self, clients: &ClientFactory, pace: Pace, texts: Option<&Texts>) {
         for group in &self.groups {
             for from in 1..=REGIONS.len() {
                 for n in 0..pace.writers {
@@ -163,6 +177,7 @@ impl Load {
                         lane: self.writers.len() as u64,
                         conversation: group.conversation,
                         pause: pace.pause,
+                        texts: texts.cloned(),
                         ledger: Arc::clone(&self.ledger),
                         stop: self.stop.clone(),
                     };
@@ -342,6 +357,7 @@ struct Writer {
     lane: u64,
     conversation: ConversationId,
     pause: Duration,
+    texts: Option<Texts>,
     ledger: Arc<Ledger>,
     stop: CancellationToken,
 }
@@ -356,7 +372,8 @@ impl Writer {
         let mut n = 0u64;
         while !self.stop.is_cancelled() {
             n += 1;
-            let body = format!("{} says {n}", self.user);
+            let body =
+                self.texts.as_ref().map_or_else(|| format!("{} says {n}", self.user), |it| it());
             let id =
                 ClientMsgId::new(format!("{}-{n}", self.user)).expect("the message id is valid");
             let message =
