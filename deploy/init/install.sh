@@ -66,5 +66,9 @@ for role in core edge worker; do
     [ ! -f $role.toml ] || put_all hearth-$role /etc/hearth $role $role.toml
 done
 for database in cassandra scylla; do
-    [ ! -d $database ] || put_all $database /etc $database
+    [ -d $database ] || continue
+    put_all $database /etc $database/hearth
+    for file in "$database"/*.*; do
+        put 644 root "$file" "/etc/$file"
+    done
 done

@@ -14,7 +14,7 @@ use serde_json::json;
 /// Print the URL and admin token of the operations console, and open it in a browser
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:\n  hearth console\n  hearth console --admin \
-                        http://10.0.0.7:9400 --token-file /etc/hearth/admin.token")]
+                        http://10.0.0.7:9400 --token-file mesh/secrets/admin.token")]
 pub(crate) struct Options {
     /// Use this admin endpoint of any node in a deployment instead of the local mesh
     #[arg(long, value_name = "URL", value_parser = web_address)]

@@ -15,7 +15,7 @@ pub(crate) enum Command {
     /// epoch. With --admin, use any core in the conversation's zone
     #[command(
         after_help = "Examples:\n  hearth conversation move cnv_… --to us-east\n  hearth conversation move cnv_… --to \
-                            us-east --admin http://10.0.0.7:9400 --token-file /etc/hearth/admin.token"
+                            us-east --admin http://10.0.0.7:9400 --token-file mesh/secrets/admin.token"
     )]
     Move(Move),
 }

@@ -42,7 +42,7 @@ pub(crate) enum RegionCommand {
     /// down, print the possible data loss first. With --admin, use any core in the zone
     #[command(
         after_help = "Examples:\n  hearth region failover eu-west\n  hearth region failover eu-west --accept-loss\n  hearth region \
-                      failover eu-west --admin http://10.0.0.7:9400 --token-file /etc/hearth/admin.token"
+                      failover eu-west --admin http://10.0.0.7:9400 --token-file mesh/secrets/admin.token"
     )]
     Failover(Failover),
     /// Return a failed-over region's conversations to it, without data loss. With --admin, use any

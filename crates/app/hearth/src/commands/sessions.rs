@@ -15,7 +15,7 @@ pub(crate) enum Command {
     /// token can reconnect. With --admin, run the command once for each edge
     #[command(
         after_help = "Examples:\n  hearth sessions end --tenant demo --user ann\n  hearth sessions end --tenant demo \
-                            --admin http://10.0.0.8:9400 --token-file /etc/hearth/admin.token"
+                            --admin http://10.0.0.8:9400 --token-file mesh/secrets/admin.token"
     )]
     End(End),
 }

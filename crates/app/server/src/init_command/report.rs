@@ -57,9 +57,10 @@ impl Report {
             let file = dir.join(SETUP_FILE);
             report.next.push(format!("Run {} with cqlsh as a superuser{repair}.", file.display()));
         }
-        if has_new_topology && region_change.is_none() {
+        if (has_new_topology || needs_setup) && region_change.is_none() {
             report.next.push(format!(
-                "On {}, run `hearth admin schema apply --config /etc/hearth/core.toml`.",
+                "On {}, run `hearth admin schema apply --config /etc/hearth/core.toml`, and then \
+                 `check` instead of `apply`.",
                 *core.name
             ));
         }

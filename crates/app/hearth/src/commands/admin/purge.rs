@@ -17,7 +17,7 @@ const COLD_HISTORY_HINT: &str =
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin purge --zone eu\n  hearth admin purge --zone eu --compacted \
-                  --admin http://10.0.0.7:9400 --token-file /etc/hearth/admin.token"
+                  --admin http://10.0.0.7:9400 --token-file mesh/secrets/admin.token"
 )]
 pub(crate) struct Options {
     /// Name of the zone

@@ -11,7 +11,7 @@ use control_api::{Place, TenantResidency};
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin residency\n  hearth admin residency --json --admin \
-                  http://10.0.0.7:9400 --token-file /etc/hearth/admin.token"
+                  http://10.0.0.7:9400 --token-file mesh/secrets/admin.token"
 )]
 pub(crate) struct Options {
     #[command(flatten)]
