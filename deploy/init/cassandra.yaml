@@ -38,9 +38,6 @@ authenticator: PasswordAuthenticator
 
 authorizer: CassandraAuthorizer
 
-# The default, LOCAL_QUORUM, fails in a datacenter to which system_auth is not replicated yet.
-auth_read_consistency_level: ONE
-
 # Servers authenticate each other. The CA signs only their certificates.
 server_encryption_options:
   internode_encryption: all

@@ -12,6 +12,9 @@ pub(super) const SECTION: &str = "database";
 /// The name in every server's certificate. Nodes learn the servers' addresses from the cluster, so
 /// they cannot verify a host name.
 pub(super) const TLS_NAME: &str = "hearth-database";
+/// The statements that replicate and create the roles, relative to the output directory.
+pub(super) const REPLICATION_FILE: &str = "secrets/replication.cql";
+pub(super) const SETUP_FILE: &str = "secrets/setup.cql";
 const USER: &str = "hearth";
 const CQL_PORT: u16 = 9042;
 
@@ -75,6 +78,16 @@ impl<'a> Cluster<'a> {
 
     pub(super) fn add_settings(&self, output: &mut Output) {
         let dir = self.dir();
+        // Cassandra starts with one replica of its roles, and cannot create a role elsewhere.
+        if self.plan.database.kind == DatabaseKind::Cassandra && !self.is_external() {
+            let seeds = self.seeds();
+            let factors = seeds.iter().map(|(region, it)| format!(", '{region}': {}", it.len()));
+            let statement = format!(
+                "ALTER KEYSPACE system_auth WITH replication = {{'class': 'NetworkTopologyStrategy'{}}};\n",
+                factors.collect::<String>()
+            );
+            output.add(REPLICATION_FILE.to_owned(), statement);
+        }
         for &(run, host) in &self.servers {
             // A server that is its own seed joins without copying any data, which is safe only
             // while the cluster is empty.
@@ -111,7 +124,7 @@ impl<'a> Cluster<'a> {
         kept.map(str::to_owned).chain(added).collect::<Vec<_>>().join("\n\n") + "\n"
     }
 
-    /// Returns the idempotent statements with which a superuser prepares the cluster.
+    /// Returns the idempotent statements with which a superuser creates the roles.
     pub(super) fn setup(&self, password: &str, admin_password: &str) -> String {
         let mut statements = vec![
             format!(
@@ -131,15 +144,6 @@ impl<'a> Cluster<'a> {
         };
         statements.extend(readable.map(|what| format!("GRANT SELECT ON {what} TO {USER}")));
         statements.push(format!("ALTER ROLE cassandra WITH PASSWORD = '{admin_password}'"));
-        // This comes last, because logins can fail until the new replicas are repaired.
-        if self.plan.database.kind == DatabaseKind::Cassandra {
-            let seeds = self.seeds();
-            let factors = seeds.iter().map(|(region, it)| format!(", '{region}': {}", it.len()));
-            statements.push(format!(
-                "ALTER KEYSPACE system_auth WITH replication = {{'class': 'NetworkTopologyStrategy'{}}}",
-                factors.collect::<String>()
-            ));
-        }
         statements.join(";\n") + ";\n"
     }
 }

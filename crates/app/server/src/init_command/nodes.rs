@@ -220,6 +220,15 @@ impl Node<'_> {
             let hint = "give hosts the role \"database\", or set [settings.store] contact_points";
             return self.errors.push(ConfigError { line: 1, problem, hint: hint.to_owned() });
         }
+        if let Some(Located { value: Value::Table(known), line }) = values.get("store.datacenters")
+        {
+            for region in self.plan.world.regions.iter().filter(|it| !known.contains_key(&it.name))
+            {
+                let problem = format!("region \"{}\" has no datacenter", region.name);
+                let hint = format!("add {} = \"NAME\" to datacenters", region.name);
+                self.errors.push(ConfigError { line: *line, problem, hint });
+            }
+        }
         let parsed = config::parse(&file.text, |root| {
             if role == Role::Edge {
                 root.read::<EdgeConfig>().map(drop)

@@ -19,7 +19,7 @@ use crate::authority;
 pub(super) const SECRETS: &str = "secrets";
 const STATE_FILE: &str = "state.json";
 
-/// What a run has generated.
+/// The record of a run.
 #[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
     world: String,
@@ -31,7 +31,7 @@ struct State {
     secrets: BTreeSet<String>,
 }
 
-/// What a run has done with a file.
+/// The effect of a run on one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Change {

@@ -7,9 +7,9 @@ use std::path::Path;
 use serde::Serialize;
 use topology::{RegionState, World};
 
+use super::database::{REPLICATION_FILE, SETUP_FILE};
 use super::output::{Change, SECRETS};
-use super::plan::{DatabaseKind, Plan, Role};
-use super::secrets::SETUP_FILE;
+use super::plan::{Plan, Role};
 use crate::node_process::reload::without_tenants;
 
 const DATABASE_FILES: [&str; 2] = ["cassandra/cassandra.yaml", "scylla/scylla.yaml"];
@@ -29,7 +29,13 @@ impl Report {
         dir: &Path,
         changes: BTreeMap<String, Change>,
     ) -> Self {
-        let needs_setup = matches!(changes.get(SETUP_FILE), Some(Change::Added | Change::Updated));
+        let scripts = [
+            (REPLICATION_FILE, ", then `nodetool repair --full system_auth` on each server"),
+            (SETUP_FILE, ""),
+        ];
+        let is_new =
+            |file: &str| matches!(changes.get(file), Some(Change::Added | Change::Updated));
+        let scripts: Vec<_> = scripts.into_iter().filter(|(file, _)| is_new(file)).collect();
         let mut report = Self::default();
         for (path, change) in changes {
             let (folder, file) = path.split_once('/').expect("every file is in a folder");
@@ -47,17 +53,11 @@ impl Report {
             ));
         }
         report.add_installation();
-        if needs_setup {
-            let repair = match plan.database.kind {
-                DatabaseKind::Cassandra => {
-                    ", then `nodetool repair --full system_auth` on each server"
-                }
-                DatabaseKind::ScyllaDb => "",
-            };
-            let file = dir.join(SETUP_FILE);
+        for (file, repair) in &scripts {
+            let file = dir.join(file);
             report.next.push(format!("Run {} with cqlsh as a superuser{repair}.", file.display()));
         }
-        if (has_new_topology || needs_setup) && region_change.is_none() {
+        if (has_new_topology || !scripts.is_empty()) && region_change.is_none() {
             report.next.push(format!(
                 "On {}, run `hearth admin schema apply --config /etc/hearth/core.toml`, and then \
                  `check` instead of `apply`.",

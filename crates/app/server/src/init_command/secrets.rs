@@ -9,13 +9,10 @@ use rcgen::{
     KeyUsagePurpose,
 };
 
-use super::database::{Cluster, TLS_NAME};
+use super::database::{Cluster, SETUP_FILE, TLS_NAME};
 use super::output::{Output, SECRETS};
 use super::plan::{Plan, Role};
 use crate::authority;
-
-/// The statements that create the database's roles, relative to the output directory.
-pub(super) const SETUP_FILE: &str = "secrets/setup.cql";
 
 /// Creates the secrets that do not exist yet, and adds them to the machines' folders.
 pub(super) fn add(
@@ -75,7 +72,12 @@ fn database(
     cluster: &Cluster<'_>,
     output: &mut Output,
 ) -> anyhow::Result<Vec<(&'static str, String)>> {
-    let key = output.secret("database-ca.key.pem", || Ok(KeyPair::generate()?.serialize_pem()))?;
+    let ca_file = output.dir().join(SECRETS).join("database-ca.pem");
+    let key = output.secret("database-ca.key.pem", || {
+        // The certificate of a lost key cannot be kept.
+        _ = std::fs::remove_file(ca_file);
+        Ok(KeyPair::generate()?.serialize_pem())
+    })?;
     let key = KeyPair::from_pem(&key).context("database-ca.key.pem")?;
     let ca = output.secret("database-ca.pem", || {
         let mut params = CertificateParams::default();

@@ -135,6 +135,11 @@ fn a_mistake_gets_its_line_and_a_hint_and_nothing_is_written() {
         ("lat = 39.04", "lat = 390", "from -90 to 90"),
         ("[database]", "[databse]", "did you mean \"database\""),
         ("# [settings.edge]", "[settings]\nlog.levl = 'debug'", "did you mean \"log.level\""),
+        (
+            "# [settings.edge]",
+            "[settings.store]\ndatacenters = { eu-west = 'a', us-east = 'b' }",
+            "add ap-south",
+        ),
         ("# [settings.edge]", "[settings]\nadmin.bind = 'here'", "example: bind"),
         ("# [settings.edge]", "[settings]\nservices.file = 'absent'", "beside the plan"),
     ] {
