@@ -46,6 +46,7 @@ impl LocalWorld {
         for zone in world.zones_of(scraped) {
             gauges::set_shards(world, zone, &own);
         }
+        gauges::set_stalls(world, &own);
         gauges::set_tasks(&own);
         gauges::set_disk(data_dir);
         self.refresh_store_metrics(scraped);
