@@ -37,7 +37,7 @@ const failures = byHome(`outcome=~"${FAILED}"`);
 const ready = sum("hearth_ready", "region");
 const targets = aggregate("count", "region", select("up", 'job=~".*hearth.*"'));
 const firing = 'ALERTS{alertname=~"Hearth.*",alertstate="firing"}';
-const alerts = aggregate("count", "alertname, region, home, zone", firing);
+const alerts = aggregate("count", "alertname, region, zone", firing);
 
 export const overview = dashboard("Overview", {
   "Regions and alerts": [
@@ -60,7 +60,7 @@ export const overview = dashboard("Overview", {
       "short",
       {
         expr: `${alerts.expr} or on () label_replace(vector(0), "alertname", "None", "", "")`,
-        legend: "{{alertname}} {{region}}{{home}} {{zone}}",
+        legend: "{{alertname}} {{region}} {{zone}}",
       },
       [
         { value: null, color: "green" },
