@@ -9,8 +9,10 @@
 //! | `residency` | searches for data outside its tenant's zone |
 //! | `services` | reads `services.toml` and starts the enabled services |
 //! | `status`, `gauges`, `observation` | report a node's state to `/status`, `/metrics` and the console |
+//! | `systemd`, [`process_command`] | report readiness and the result of a reload to a service manager |
 //! | `traces` | exports spans to an OpenTelemetry collector |
 //! | [`doctor_command`], `doctor` | test everything that a node depends on |
+//! | [`init_command`] | `hearth init`: the files of every machine of a deployment |
 //! | [`authority`] | stores the certificate authority of a mesh |
 //! | [`backup_command`], [`encryption_command`], [`export_command`], [`region_command`], [`schema_command`] | the commands that connect directly to the store |
 //!
@@ -30,14 +32,17 @@ pub mod encryption_command;
 pub mod export_command;
 mod founding;
 mod gauges;
+pub mod init_command;
 mod limits;
 pub mod local_mesh;
 pub mod node_process;
 mod observation;
 mod pages;
+pub mod process_command;
 pub mod region_command;
 mod residency;
 pub mod schema_command;
 mod services;
 mod status;
+mod systemd;
 mod traces;
