@@ -213,9 +213,10 @@ fn desired(
 }
 
 fn zones_with_majority(options: &OwnershipOptions, membership: &Membership) -> BTreeSet<ZoneId> {
-    let live = LiveNodes::from_view(membership.draining_flags());
     let zones = options.world.zones_of(options.node.region).map(|zone| zone.id);
-    zones.filter(|zone| placement::sees_majority(&options.world, *zone, &live)).collect()
+    zones
+        .filter(|zone| placement::has_majority(&options.world, *zone, membership.nodes.keys()))
+        .collect()
 }
 
 /// Fail point for the simulator's mutation tests. It has no effect in other builds.

@@ -113,7 +113,7 @@ impl StepDown {
         match shard.durability {
             Durability::Region => live.in_region(me.region).any(|core| core != me),
             Durability::MultiRegion => {
-                placement::sees_majority(&self.world, shard.zone, &live)
+                placement::has_majority(&self.world, shard.zone, live.cores())
                     && placement::candidates(&self.world, &shard, &live).len() > 1
             }
         }

@@ -146,15 +146,21 @@ fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<Nod
 /// would let only one win each time, but they would keep taking the shard from each other.
 #[must_use]
 pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) -> bool {
+    // Draining cores count only if `me` is one of them.
+    let draining = live.draining.iter().filter(|_| live.draining.contains(me));
     owner(world, shard, live).as_ref() == Some(me)
-        && (me.region == world.serving_home(shard) || sees_majority(world, shard.zone, live))
+        && (me.region == world.serving_home(shard)
+            || has_majority(world, shard.zone, live.cores().chain(draining)))
 }
 
-/// Returns whether a majority of the zone's active regions has a core in the view. Draining cores
-/// count, because they show that the viewer is not partitioned from them.
-#[must_use]
-pub fn sees_majority(world: &World, zone: ZoneId, live: &LiveNodes) -> bool {
-    let seen: BTreeSet<RegionId> = live.cores().chain(&live.draining).map(|it| it.region).collect();
+/// Returns whether `nodes` include a core in a majority of the zone's active regions.
+pub fn has_majority<'a>(
+    world: &World,
+    zone: ZoneId,
+    nodes: impl Iterator<Item = &'a NodeId>,
+) -> bool {
+    let cores = nodes.filter(|node| node.role == NodeRole::Core);
+    let seen: BTreeSet<RegionId> = cores.map(|core| core.region).collect();
     world.zone(zone).is_some_and(|zone| {
         zone.active_regions().filter(|region| seen.contains(region)).count() >= zone.majority()
     })

@@ -87,27 +87,40 @@ impl Runner {
         if started_at.elapsed() > TERM_STABLE_AFTER {
             self.backoff.reset();
         }
+        let reason = reason.borrow().clone();
         match ended {
             Some((TermEnd::Drained { end, flush }, notice)) => {
-                let reason = reason.borrow().clone();
                 self.on_drained(&term, reason, (end, flush), notice).await;
             }
             Some((TermEnd::Fenced(stopped), notice)) => {
                 self.on_fenced(term.epoch.0, stopped, notice).await
             }
-            // These count as a crash. The streams see their queue close.
-            None => {
-                if is_superseded {
-                    tracing::info!(epoch = term.epoch.0, "another core interrupted the takeover");
-                } else if self.shared.stepped_down.borrow().is_some() {
-                    tracing::warn!(epoch = term.epoch.0, "abandoned the term after stepping down");
-                } else {
-                    tracing::error!(epoch = term.epoch.0, "term ended abnormally");
-                }
-                self.set_not_owner(None);
-                self.backoff.pause().await;
+            None if is_superseded => {
+                tracing::info!(epoch = term.epoch.0, "another core interrupted the takeover");
+                self.on_aborted(None).await;
             }
+            None => match reason {
+                StopReason::Successor(successor) => {
+                    tracing::warn!(epoch = term.epoch.0, "abandoned a term that could not finish");
+                    self.on_aborted(Some(successor)).await;
+                }
+                StopReason::Stopping => {
+                    tracing::error!(epoch = term.epoch.0, "term ended abnormally");
+                    self.on_aborted(None).await;
+                }
+            },
         }
+    }
+
+    /// An aborted term counts as a crash. Its streams see their queue close.
+    async fn on_aborted(&mut self, successor: Option<NodeId>) {
+        self.set_not_owner(successor.clone());
+        if let Some(successor) = successor {
+            self.discard_handoffs();
+            // Without the request, it would need active cores in a majority of the regions.
+            handover::request_claim(&self.shared.mesh, self.shard, &successor, None).await;
+        }
+        self.backoff.pause().await;
     }
 
     async fn wait_for_stop(&mut self) -> StopReason {

@@ -39,11 +39,12 @@ async fn a_killed_node_is_declared_down_everywhere_and_rejoins_after_a_restart()
     for mesh in nodes.iter().chain([restarted.mesh()]) {
         wait_members(mesh, &all).await;
     }
-    let known = nodes[2].membership().borrow().nodes[&node(all[3])].clone();
-    assert_eq!(
-        (known.incarnation, known.addr),
-        (options.incarnation, restarted.mesh().local_addr())
-    );
+    // A peer's link shows that the node is alive before gossip brings its new identity.
+    let expected = (options.incarnation, restarted.mesh().local_addr());
+    wait_membership(&nodes[2], "the new identity", |now| {
+        now.nodes.get(&node(all[3])).is_some_and(|it| (it.incarnation, it.addr) == expected)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
