@@ -56,13 +56,14 @@ fn missing_datacenters_and_unknown_regions_are_reported() {
 #[test]
 fn a_store_failure_is_reported_until_it_recovers() {
     let health = Health::default();
+    let outage = |why: &str| Problem { why: why.to_owned(), is_outage: true };
     assert_eq!(health.problems(), ["store: not connected yet"]);
-    health.set("connecting", Err("nobody".into()));
+    health.set("connecting", Err(outage("nobody")));
     assert_eq!(health.problems(), ["store: connecting: nobody"]);
     health.mark_opened();
     assert!(health.problems().is_empty());
-    health.set("zone eu, region", Err("no quorum".into()));
-    health.set("zone eu, region", Err("no quorum yet".into()));
+    health.set("zone eu, region", Err(outage("no quorum")));
+    health.set("zone eu, region", Err(outage("no quorum yet")));
     assert_eq!(health.problems(), ["store: zone eu, region: no quorum yet"]);
     health.set("zone eu, region", Ok(()));
     assert!(health.problems().is_empty());
