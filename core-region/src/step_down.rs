@@ -1,4 +1,4 @@
-//! Makes a core that cannot commit give up its shards until it can again (rules S1 to S4 in
+//! Makes a core that cannot commit give up its shards until it can again (rules S1 to S5 in
 //! `docs/internals/design-rules.md`).
 //!
 //! Failure detection cannot see such a core, because it still answers its peers. It therefore
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use topology::World;
 use topology::placement::{self, LiveNodes};
 use wire::limits::LOG_FRAME_BYTES;
-use wire::{Durability, Epoch, Position, ShardId};
+use wire::{Durability, Epoch, NodeId, NodeRole, Position, ShardId};
 
 use crate::status::{Progress, Stall, StallCause};
 
@@ -31,11 +31,12 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 /// whose store is uniformly slow does not return.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long probes must succeed before shards move back. Each relapse doubles it.
-const HOLD_DOWN_MIN: Duration = Duration::from_secs(3);
-const HOLD_DOWN_MAX: Duration = Duration::from_secs(300);
-/// Stepping down again within this time is a relapse.
-const RELAPSE_WINDOW: Duration = Duration::from_secs(60);
+/// How long probes must succeed before shards move back.
+const HOLD_DOWN: Duration = Duration::from_secs(3);
+/// Earlier step-downs are forgotten after this long without a stall.
+const HISTORY_KEPT: Duration = Duration::from_secs(60);
+/// Bounds the delays that [`History`] doubles, at about three minutes.
+const DOUBLINGS_MAX: u32 = 6;
 
 /// The task that makes its core step down and return.
 pub(crate) struct StepDown {
@@ -49,22 +50,57 @@ pub(crate) struct StepDown {
     pub(crate) stepped_down: watch::Sender<Option<ShardId>>,
 }
 
+/// The recent step-downs of this core, which damp further ones.
+#[derive(Default)]
+struct History {
+    /// The number during which the other regions were well. Each makes the core stay away longer.
+    alone: u32,
+    /// The number during which other regions had trouble too, as when the whole store is overloaded.
+    /// Takeovers only add to that load, so these make the core tolerate longer stalls.
+    shared: u32,
+    last_trouble_at: Option<Instant>,
+}
+
+impl History {
+    fn on_stall(&mut self) {
+        if self.last_trouble_at.is_some_and(|at| at.elapsed() > HISTORY_KEPT) {
+            *self = Self::default();
+        }
+        self.last_trouble_at = Some(Instant::now());
+    }
+
+    fn on_return(&mut self, was_shared: bool) {
+        *(if was_shared { &mut self.shared } else { &mut self.alone }) += 1;
+        self.last_trouble_at = Some(Instant::now());
+    }
+
+    fn hold_down(&self) -> Duration {
+        HOLD_DOWN * 2_u32.pow(self.alone.min(DOUBLINGS_MAX))
+    }
+
+    /// Returns whether a stall has lasted long enough to act on it.
+    fn is_lasting(&self, stall: Stall) -> bool {
+        match self.shared {
+            // Other causes are confirmed by a probe, which takes time too.
+            0 | 1 => stall.cause != StallCause::Commit || stall.duration >= COMMIT_STALL_MAX,
+            shared => stall.duration >= COMMIT_STALL_MAX * 2_u32.pow(DOUBLINGS_MAX.min(shared - 1)),
+        }
+    }
+}
+
 impl StepDown {
     /// Runs until the core stops.
     pub(crate) async fn run(self) {
-        let mut hold_down = HOLD_DOWN_MIN;
-        let mut returned_at: Option<Instant> = None;
+        let mut history = History::default();
         loop {
-            let (progress, stall) = self.wait_for_fault().await;
+            let (progress, stall) = self.wait_for_fault(&mut history).await;
             let (node, shard) = (self.mesh.node(), progress.shard());
             tracing::warn!(%node, %shard, %stall, "writes have stalled, stepping down");
-            let is_relapse = returned_at.is_some_and(|at| at.elapsed() < RELAPSE_WINDOW);
-            hold_down = if is_relapse { HOLD_DOWN_MAX.min(2 * hold_down) } else { HOLD_DOWN_MIN };
             self.announce(Some(shard));
-            self.wait_for_recovery(progress, hold_down).await;
+            let was_shared = self.wait_for_recovery(progress, history.hold_down()).await;
             tracing::warn!(%node, "writes succeed again, returning to service");
             self.announce(None);
-            returned_at = Some(Instant::now());
+            history.on_return(was_shared);
         }
     }
 
@@ -76,18 +112,19 @@ impl StepDown {
     /// Waits for a stalled shard that another core may be able to serve. A stalled commit is
     /// sufficient. Other stalls also have causes that are the same on every core, so they count
     /// only if a probe fails too.
-    async fn wait_for_fault(&self) -> (&Progress, Stall) {
+    async fn wait_for_fault(&self, history: &mut History) -> (&Progress, Stall) {
         // The time without an alternative does not count, or a region that was cut off would step
         // down as soon as it is back.
         let mut last_without_alternative = HashMap::new();
         loop {
             self.stalls.notified().await;
+            history.on_stall();
             let lasting = self.stalled().filter(|(progress, stall)| {
                 let shard = progress.shard();
                 if !self.has_alternative(shard) {
                     last_without_alternative.insert(shard, Instant::now());
                 }
-                (stall.cause != StallCause::Commit || stall.duration >= COMMIT_STALL_MAX)
+                history.is_lasting(*stall)
                     && last_without_alternative
                         .get(&shard)
                         .is_none_or(|at| at.elapsed() > RECONNECT_GRACE)
@@ -121,19 +158,32 @@ impl StepDown {
 
     /// Waits until no shard is stalled and probes have succeeded for `hold_down`. One probe is
     /// enough if the shard is still here, because then no other core could commit either.
-    async fn wait_for_recovery(&self, progress: &Progress, hold_down: Duration) {
+    /// Returns whether the trouble was shared.
+    async fn wait_for_recovery(&self, progress: &Progress, hold_down: Duration) -> bool {
         let mut failed_at = Instant::now();
+        let mut was_shared = false;
         loop {
+            was_shared |= self.is_trouble_shared();
             let next_probe = Instant::now() + PROBE_INTERVAL;
             let is_healthy = self.probe(progress.shard()).await
                 && !self.stalled().any(|(it, _)| self.has_alternative(it.shard()));
             if !is_healthy {
                 failed_at = Instant::now();
             } else if progress.is_serving() || failed_at.elapsed() >= hold_down {
-                return;
+                return was_shared;
             }
             sleep_until(next_probe).await;
         }
+    }
+
+    /// Returns whether a core in another region is draining too, or any other core if there is only
+    /// one region.
+    fn is_trouble_shared(&self) -> bool {
+        let (me, membership) = (self.mesh.node(), self.mesh.membership());
+        let is_remote = |node: &NodeId| node.region != me.region || self.world.regions.len() == 1;
+        membership.borrow().draining_flags().any(|(node, is_draining)| {
+            is_draining && node.role == NodeRole::Core && node != me && is_remote(node)
+        })
     }
 
     /// Returns whether this core can perform the steps of a commit with a frame of the maximum size,

@@ -156,6 +156,22 @@ fn no_shard_moves_if_every_core_loses_the_store() {
 }
 
 #[test]
+#[ignore = "soak: simulator"]
+fn shards_stop_moving_if_all_cores_keep_stalling_in_turn() {
+    let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
+    let mut text = "name = \"overloaded-store\"\nworld = \"explore\"\nseconds = 130\n".to_owned();
+    let cores = ["west/core/1", "middle/core/1", "east/core/1", "middle/core/2"];
+    for (at, node) in (1..110).step_by(4).zip(cores.iter().cycle()) {
+        text += &format!("[[fault]]\nat = {at}\nfor = 7\nkind = \"no-store\"\nnode = \"{node}\"\n");
+    }
+    let outcome = run_seed(&Scenario::parse(&text, &world).unwrap(), 1);
+    assert_passed(&outcome);
+    let takeovers = outcome.timeline.iter().filter(|it| it.what.starts_with("took over the shard"));
+    let last_ms = takeovers.map(|it| it.at_ms).max().unwrap();
+    assert!(last_ms < 90_000, "a shard moved at {last_ms} ms");
+}
+
+#[test]
 fn the_fence_setting_changes_under_load_and_faults() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     let scenario = Scenario::parse(include_str!("fence-change.toml"), &world).unwrap();
