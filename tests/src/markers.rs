@@ -1,8 +1,10 @@
 //! Searches a directory for markers: unique strings that a test has stored through the API.
 //!
-//! Unlike `grep`, the search decompresses cold history and the blocks of fjall and Cassandra, and finds bytes
-//! that were serialized as a JSON list of numbers. It does not decode the term dictionary of a
-//! search index. Tables omit the prefix that a key shares with the previous key, so markers that
+//! Unlike `grep`, the search decompresses backups, cold history and the blocks of fjall and
+//! Cassandra, and finds bytes that were serialized as a JSON list of numbers. It does not decode
+//! the term dictionary of a search index.
+//!
+//! Tables omit the prefix that a key shares with the previous key, so markers that
 //! are used as ids should differ in their first character.
 
 use std::collections::BTreeMap;
@@ -34,6 +36,7 @@ pub fn find(dir: &Path, markers: &[&str]) -> BTreeMap<String, Vec<PathBuf>> {
             contents.extend(sstable_data(&path, &bytes));
             let blocks = memmem::find_iter(&bytes, BLOCK_MAGIC);
             contents.extend(blocks.filter_map(|at| fjall_block(&bytes[at..])));
+            contents.extend(backup_segment(&bytes));
             if path.ends_with("rows") {
                 let rows = cold_history::object::decode(&bytes).into_iter().flatten();
                 contents.extend(rows.map(|(_, (_, value))| value.to_vec()));
@@ -111,6 +114,11 @@ fn length_at(bytes: &[u8], at: usize) -> Option<usize> {
 fn fjall_block(bytes: &[u8]) -> Option<Vec<u8>> {
     let stored = bytes.get(BLOCK_HEADER_BYTES..)?.get(..length_at(bytes, 21)?)?;
     lz4_flex::block::decompress(stored, length_at(bytes, 25)?).ok()
+}
+
+/// Decompresses a segment of a backup, which is the uncompressed length and an LZ4 block.
+fn backup_segment(bytes: &[u8]) -> Option<Vec<u8>> {
+    lz4_flex::block::decompress(bytes.get(4..)?, length_at(bytes, 0)?).ok()
 }
 
 /// Decompresses a `Data.db` file of Cassandra. Its `CompressionInfo.db` ends with the offsets of
