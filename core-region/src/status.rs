@@ -78,7 +78,7 @@ pub struct ShardStatus {
     pub stage: Stage,
     /// The damage to its log that keeps this core from claiming the shard.
     pub damage: Option<String>,
-    /// What writes to the shard are waiting for on this core, if that takes unusually long.
+    /// The current delay of writes to the shard on this core, if it is unusually long.
     pub stall: Option<Stall>,
     /// The owner of the shard, as known to this core.
     pub owner: Option<NodeId>,
@@ -111,7 +111,7 @@ pub struct Stall {
     pub duration: Duration,
 }
 
-/// What the writes to a shard are waiting for.
+/// The operation that delays the writes to a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StallCause {
     /// An append to the log, its votes, or a read of the fence.

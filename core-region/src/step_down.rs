@@ -12,7 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use mesh::Mesh;
-use rand::Rng as _;
+use rand::rngs::StdRng;
+use rand::{Rng as _, SeedableRng as _};
 use store::{Store, StoreError};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -59,19 +60,30 @@ struct History {
     /// Takeovers only add to that load, so these make the core tolerate longer stalls.
     shared: u32,
     last_trouble_at: Option<Instant>,
+    /// The remote cores that were draining at that time.
+    draining: Vec<NodeId>,
+    /// Whether they have changed since the last return. One that an operator has drained does not.
+    is_trouble_shared: bool,
 }
 
 impl History {
-    fn on_stall(&mut self) {
-        if self.last_trouble_at.is_some_and(|at| at.elapsed() > HISTORY_KEPT) {
+    /// Records a stall or a probe, together with the remote cores that are draining now.
+    fn on_trouble(&mut self, draining: Vec<NodeId>) {
+        if self.last_trouble_at.is_none_or(|at| at.elapsed() > HISTORY_KEPT) {
             *self = Self::default();
+        } else if draining != self.draining {
+            self.is_trouble_shared = true;
         }
+        self.draining = draining;
         self.last_trouble_at = Some(Instant::now());
     }
 
-    fn on_return(&mut self, was_shared: bool) {
-        *(if was_shared { &mut self.shared } else { &mut self.alone }) += 1;
-        self.last_trouble_at = Some(Instant::now());
+    fn on_return(&mut self) {
+        if std::mem::take(&mut self.is_trouble_shared) {
+            self.shared += 1;
+        } else {
+            self.alone += 1;
+        }
     }
 
     fn hold_down(&self) -> Duration {
@@ -97,10 +109,10 @@ impl StepDown {
             let (node, shard) = (self.mesh.node(), progress.shard());
             tracing::warn!(%node, %shard, %stall, "writes have stalled, stepping down");
             self.announce(Some(shard));
-            let was_shared = self.wait_for_recovery(progress, history.hold_down()).await;
+            self.wait_for_recovery(progress, &mut history).await;
             tracing::warn!(%node, "writes succeed again, returning to service");
             self.announce(None);
-            history.on_return(was_shared);
+            history.on_return();
         }
     }
 
@@ -118,7 +130,7 @@ impl StepDown {
         let mut last_without_alternative = HashMap::new();
         loop {
             self.stalls.notified().await;
-            history.on_stall();
+            history.on_trouble(self.remote_draining());
             let lasting = self.stalled().filter(|(progress, stall)| {
                 let shard = progress.shard();
                 if !self.has_alternative(shard) {
@@ -156,34 +168,33 @@ impl StepDown {
         }
     }
 
-    /// Waits until no shard is stalled and probes have succeeded for `hold_down`. One probe is
+    /// Waits until no shard is stalled and probes have succeeded for a while. One probe is
     /// enough if the shard is still here, because then no other core could commit either.
-    /// Returns whether the trouble was shared.
-    async fn wait_for_recovery(&self, progress: &Progress, hold_down: Duration) -> bool {
+    async fn wait_for_recovery(&self, progress: &Progress, history: &mut History) {
         let mut failed_at = Instant::now();
-        let mut was_shared = false;
         loop {
-            was_shared |= self.is_trouble_shared();
             let next_probe = Instant::now() + PROBE_INTERVAL;
             let is_healthy = self.probe(progress.shard()).await
                 && !self.stalled().any(|(it, _)| self.has_alternative(it.shard()));
+            history.on_trouble(self.remote_draining());
             if !is_healthy {
                 failed_at = Instant::now();
-            } else if progress.is_serving() || failed_at.elapsed() >= hold_down {
-                return was_shared;
+            } else if progress.is_serving() || failed_at.elapsed() >= history.hold_down() {
+                return;
             }
             sleep_until(next_probe).await;
         }
     }
 
-    /// Returns whether a core in another region is draining too, or any other core if there is only
-    /// one region.
-    fn is_trouble_shared(&self) -> bool {
-        let (me, membership) = (self.mesh.node(), self.mesh.membership());
+    /// Returns the draining cores of other regions, or all other draining cores if there is only one
+    /// region.
+    fn remote_draining(&self) -> Vec<NodeId> {
+        let (me, membership) = (self.mesh.node(), self.mesh.membership().borrow().clone());
         let is_remote = |node: &NodeId| node.region != me.region || self.world.regions.len() == 1;
-        membership.borrow().draining_flags().any(|(node, is_draining)| {
-            is_draining && node.role == NodeRole::Core && node != me && is_remote(node)
-        })
+        let draining = membership.draining_flags().filter(|(node, is_draining)| {
+            *is_draining && node.role == NodeRole::Core && *node != me && is_remote(node)
+        });
+        draining.map(|(node, _)| node.clone()).collect()
     }
 
     /// Returns whether this core can perform the steps of a commit with a frame of the maximum size,
@@ -202,14 +213,15 @@ impl StepDown {
     }
 }
 
-/// Returns an empty frame of the maximum size. The padding is random, so that it does not compress.
+/// Returns an empty frame of the maximum size. The padding does not compress, and is the same every
+/// time, because a log row must never change.
 fn padded_frame(Position { epoch, slot }: Position) -> Bytes {
     let empty = LogFrame { epoch, slot, ts_ms: 0, changes: Vec::new(), receipts: Vec::new() };
     let mut frame = empty.to_bytes().to_vec();
     // The first zero encodes the empty list of receipts. Decoders skip what follows.
     let padding = frame.len() + 1;
     frame.resize(LOG_FRAME_BYTES, 0);
-    rand::rng().fill(&mut frame[padding..]);
+    StdRng::seed_from_u64(0).fill(&mut frame[padding..]);
     frame.into()
 }
 
@@ -231,6 +243,7 @@ mod tests {
         let bytes = padded_frame(at);
         let frame = LogFrame::from_bytes(&bytes).unwrap();
         assert_eq!((bytes.len(), frame.at()), (LOG_FRAME_BYTES, at));
+        assert_eq!(bytes, padded_frame(at));
         assert!(frame.changes.is_empty() && frame.receipts.is_empty());
     }
 }

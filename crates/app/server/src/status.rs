@@ -73,7 +73,7 @@ struct Shard {
     shard: String,
     /// `starting`, `elsewhere`, `claiming`, `serving` or `handing-over`.
     stage: &'static str,
-    /// What writes are waiting for, if that takes unusually long.
+    /// The cause and duration of an unusually long delay of writes.
     #[serde(skip_serializing_if = "Option::is_none")]
     stalled: Option<String>,
     /// The current owner, as far as this core knows.
