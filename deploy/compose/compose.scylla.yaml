@@ -4,7 +4,7 @@
 name: hearth
 
 x-store: &store
-  image: scylladb/scylla:2025.4
+  image: scylladb/scylla:2026.2
   entrypoint: !reset null
   environment: !reset null
   healthcheck:

@@ -92,7 +92,8 @@ impl Output {
         let mut paths = self.previous.secrets.iter().map(|name| self.dir.join(SECRETS).join(name));
         if let Some(missing) = paths.find(|path| !self.force && !path.exists()) {
             bail!(
-                "{} is missing: restore it, or pass --force to create a new one for all machines",
+                "{} is missing: restore it, or pass --force to create a new one for all machines. \
+                 A new database password must then be set with ALTER ROLE",
                 missing.display()
             );
         }
@@ -166,7 +167,7 @@ impl Output {
         if !conflicts.is_empty() {
             bail!(
                 "no folder was changed, because your edits to {} would be lost: move them to the \
-                 plan's [settings], then delete those files or pass --force",
+                 plan's [settings], then delete those files",
                 conflicts.join(", ")
             );
         }

@@ -100,7 +100,10 @@ impl Report {
             // A running node reloads the certificates, the other nodes' addresses and the tenants.
             let needs_restart = |file: &str| match file.strip_prefix(&format!("{role}/")) {
                 Some("world.toml") => has_new_topology,
-                Some(name) => ["admin.token", "stream.pem"].contains(&name) || is_settings(name),
+                Some("admin.token" | "stream.pem" | "database.password" | "database-ca.pem") => {
+                    true
+                }
+                Some(name) => is_settings(name),
                 None => file == config,
             };
             let updated = self.hosts(Change::Updated, needs_restart);

@@ -50,7 +50,7 @@ pub(crate) async fn run(
         "node",
         context.name.clone(),
         hint,
-        check_readiness(admin_url(context.common.admin.bind)),
+        check_node(admin_url(context.common.admin.bind)),
     );
     check_mesh(&mut checks, &context)?;
     match &role {
@@ -107,6 +107,13 @@ pub(crate) fn admin_url(mut bind: SocketAddr) -> String {
     format!("http://{bind}")
 }
 
+/// Like [`check_readiness`], but also fails for a warning that needs an operator.
+async fn check_node(url: String) -> anyhow::Result<String> {
+    let readiness = check_readiness(url).await?;
+    ensure!(!readiness.contains(BLOCKED_LEASES), "{readiness}");
+    Ok(readiness)
+}
+
 pub(crate) async fn check_readiness(url: String) -> anyhow::Result<String> {
     #[derive(Deserialize)]
     struct Readiness {
@@ -119,7 +126,6 @@ pub(crate) async fn check_readiness(url: String) -> anyhow::Result<String> {
         serde_json::from_slice(&body).with_context(|| format!("{url} is not a Hearth node"))?;
     let reasons = reasons.join(", ");
     ensure!(ready, "not ready: {reasons}");
-    ensure!(!reasons.contains(BLOCKED_LEASES), "ready, but {reasons}");
     Ok(if reasons.is_empty() { "ready".to_owned() } else { format!("ready, but {reasons}") })
 }
 
