@@ -135,6 +135,13 @@ fn a_region_that_returns_link_by_link_takes_no_shard_of_another() {
     assert_eq!(step_downs_and_takeovers(include_str!("staggered-heal.toml")), (0, 2));
 }
 
+#[test]
+fn a_core_that_starts_during_a_partial_partition_takes_no_shard_of_another_region() {
+    let world = |_: &str| Ok(topology::World::default_world());
+    let scenario = Scenario::parse(include_str!("restart-during-cut.toml"), &world).unwrap();
+    assert_passed(&run_seed(&scenario, 1));
+}
+
 /// Returns the number of times that cores stepped down, and the number of takeovers.
 fn step_downs_and_takeovers(file: &str) -> (usize, u64) {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));

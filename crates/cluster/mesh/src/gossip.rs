@@ -158,7 +158,7 @@ impl Gossip {
                 let addr = self.ctx.peers.address(&peer);
                 for pool in &mut self.pools {
                     if let Some(addr) = addr {
-                        pool.announce(&peer, addr);
+                        pool.exchange(&peer, addr);
                     }
                 }
             }

@@ -236,6 +236,18 @@ impl Pool {
         }
     }
 
+    /// Requests the members that a newly linked node knows, even if that node is a member already.
+    /// They can include nodes that this one cannot reach and would otherwise treat as dead.
+    pub(super) fn exchange(&mut self, node: &NodeId, addr: SocketAddr) {
+        let known = self.members().find(|member| member.node == *node).cloned();
+        match known {
+            Some(member) => {
+                log_error(self.foca.announce(member, &mut self.effects), "announcement failed");
+            }
+            None => self.announce(node, addr),
+        }
+    }
+
     /// Processes the incarnations that no node currently receives packets from. Each is suspected,
     /// and is declared down after `grace` unless it refutes the suspicion or becomes reachable
     /// first.
