@@ -5,6 +5,7 @@
 //! | `plan` | reads and validates the plan |
 //! | `nodes` | the configuration and units of cores, edges and workers |
 //! | `database` | the settings of the database servers |
+//! | `layout` | rejects changes to the database cluster that would strand its data |
 //! | `secrets` | keys, passwords and certificates, which later runs keep |
 //! | `output` | compares the files with the directory, and writes those that differ |
 //! | `report` | what has changed, and what the operator must do next |
@@ -12,6 +13,7 @@
 //! The whole plan is validated before anything is written.
 
 mod database;
+mod layout;
 mod nodes;
 mod output;
 pub(crate) mod plan;
@@ -78,6 +80,9 @@ fn generate(path: &Path, dir: &Path, days: u32, force: bool) -> anyhow::Result<R
     let plan = Plan::read(path, previous_world.as_ref().filter(|_| !force))?;
     let cluster = database::Cluster::new(&plan, &mut output);
     let mut errors = nodes::add(&plan, &cluster, &mut output);
+    let stranding = output.previous_layout().map(|it| it.check_change(&plan)).unwrap_or_default();
+    let is_same_cluster = stranding.is_empty();
+    errors.extend(stranding.into_iter().filter(|_| !force));
     if !errors.is_empty() {
         // A shared setting has the same error on every host.
         errors.sort_by_key(|error| (error.line, error.problem.clone()));
@@ -88,5 +93,5 @@ fn generate(path: &Path, dir: &Path, days: u32, force: bool) -> anyhow::Result<R
     cluster.add_settings(&mut output);
     secrets::add(&plan, &cluster, days, &mut output)?;
     let changes = output.write(&plan)?;
-    Ok(Report::new(&plan, previous_world.as_ref(), dir, changes))
+    Ok(Report::new(&plan, previous_world.as_ref(), dir, changes, is_same_cluster))
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use topology::World;
 
+use super::layout::Layout;
 use super::plan::Plan;
 use crate::authority;
 
@@ -23,6 +24,7 @@ const STATE_FILE: &str = "state.json";
 #[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
     world: String,
+    layout: Option<Layout>,
     /// For each database server, the number of the run that added it.
     servers: BTreeMap<String, u32>,
     /// The digest of each file, by its path in the directory.
@@ -69,6 +71,10 @@ impl Output {
 
     pub(super) fn previous_world(&self) -> Option<World> {
         World::parse(&self.previous.world).ok()
+    }
+
+    pub(super) fn previous_layout(&self) -> Option<&Layout> {
+        self.previous.layout.as_ref()
     }
 
     pub(super) fn add(&mut self, path: String, text: impl Into<String>) {
@@ -129,6 +135,7 @@ impl Output {
         }
         let state = State {
             world: plan.world_text.clone(),
+            layout: Some(Layout::of(plan)),
             files: self.files.iter().map(|(path, text)| (path.clone(), digest(text))).collect(),
             secrets: self.secrets,
             servers: self.servers,

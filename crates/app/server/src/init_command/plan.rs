@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use config::{Diagnostics, LoadError, Located, Section, Table, section, suggest};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use topology::{Founding, MeshId, RegionState, World};
 use wire::ids::NodeName;
 
 use super::output::SECRETS;
+
+pub(super) const FORCE_HINT: &str = "pass --force if the deployment has never run";
 
 /// Values by section and key.
 pub(crate) type Settings = BTreeMap<String, BTreeMap<String, Located<toml::Value>>>;
@@ -60,7 +62,7 @@ section! {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum DatabaseKind {
     Cassandra,
@@ -243,12 +245,11 @@ fn check_regions(file: &PlanFile, world: &World, root: &Table<'_>) {
 
 /// Rejects the changes that would hide stored data.
 fn check_change(previous: &World, world: &World, root: &Table<'_>) {
-    const HINT: &str = "pass --force if the deployment has never run";
     if let Err(mismatch) = Founding::new(MeshId::default(), previous).check(world) {
         for difference in mismatch.0 {
             let mut words = difference.split([' ', ':']);
             let (kind, name) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-            let hint = format!("{HINT}, or if you have followed this advice");
+            let hint = format!("{FORCE_HINT}, or if you have followed this advice");
             root.errors().add(line_of(root, kind, name), difference, hint);
         }
     }
@@ -256,7 +257,8 @@ fn check_change(previous: &World, world: &World, root: &Table<'_>) {
         let extends_zone = world.zones_of(region.id).any(|zone| previous.zone(zone.id).is_some());
         if extends_zone && region.state != RegionState::Joining {
             let problem = format!("the new region \"{}\" has none of its zones' data", region.name);
-            let hint = format!("set state = \"joining\" and run `hearth region add`, or {HINT}");
+            let hint =
+                format!("set state = \"joining\" and run `hearth region add`, or {FORCE_HINT}");
             root.errors().add(line_of(root, "region", &region.name), problem, hint);
         }
     }

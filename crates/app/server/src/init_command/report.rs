@@ -28,6 +28,7 @@ impl Report {
         previous: Option<&World>,
         dir: &Path,
         changes: BTreeMap<String, Change>,
+        is_same_cluster: bool,
     ) -> Self {
         let scripts = [
             (REPLICATION_FILE, ", then `nodetool repair --full system_auth` on each server"),
@@ -52,7 +53,9 @@ impl Report {
                 config.display()
             ));
         }
-        report.add_installation();
+        // After a forced change, a removed server may have the only copy of the data.
+        let leaving = report.hosts(Change::Removed, |file| is_same_cluster && is_server(file));
+        report.add_installation(&leaving);
         for (file, repair) in &scripts {
             let file = dir.join(file);
             report.next.push(format!("Run {} with cqlsh as a superuser{repair}.", file.display()));
@@ -65,10 +68,13 @@ impl Report {
             ));
         }
         report.add_starts(has_new_topology);
+        let decommission = "run `nodetool decommission` unless the server is dead, and erase the \
+                            database's disks once `nodetool status` no longer lists it";
+        report.add_step(&leaving, decommission);
         report
     }
 
-    fn add_installation(&mut self) {
+    fn add_installation(&mut self, leaving: &BTreeSet<String>) {
         for role in [Role::Edge, Role::Worker, Role::Core] {
             let hosts = self.hosts(Change::Removed, |file| file == format!("{role}.toml"));
             let action = format!(
@@ -76,12 +82,14 @@ impl Report {
             );
             self.add_step(&hosts, &action);
         }
-        let is_server = |file: &str| DATABASE_FILES.contains(&file);
-        let removed = self.hosts(Change::Removed, is_server);
-        self.add_step(&removed, "run `nodetool decommission` and erase the database's disks");
         let changed = &self.hosts(Change::Added, |_| true) | &self.hosts(Change::Updated, |_| true);
         self.add_step(&changed, "copy the machine's folder there and run its install.sh as root");
         let added = self.hosts(Change::Added, is_server);
+        if !added.is_empty() {
+            let check = "check that the database is running. The replacement of a dead server \
+                         must instead start as in docs/guides/database.md#replacing-a-server";
+            self.add_step(leaving, check);
+        }
         self.add_step(&added, "start the database, one server at a time");
         let is_of_server =
             |file: &str| file.starts_with("cassandra/") || file.starts_with("scylla/");
@@ -130,6 +138,10 @@ impl Report {
             self.next.push(format!("On {}, {action}.", hosts.join(", ")));
         }
     }
+}
+
+fn is_server(file: &str) -> bool {
+    DATABASE_FILES.contains(&file)
 }
 
 fn is_settings(name: &str) -> bool {

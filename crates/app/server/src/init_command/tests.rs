@@ -202,3 +202,40 @@ fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
     assert_eq!(renewed.collect::<Vec<_>>(), ["eu-2/edge/node.pem", "us-2/core/node.pem"]);
     assert_ne!(now["us-2/core/node.pem"], expiring.cert);
 }
+
+#[test]
+fn a_replaced_database_server_is_erased_last() {
+    let init = Fixture::new();
+    init.run(EXAMPLE, false).unwrap();
+    let plan = EXAMPLE.replace("\"eu-1\"", "'b'").replace("10.1.0.11", "10.1.0.8");
+    let report = init.run(&plan, false).unwrap();
+    let steps = ["install.sh as", "#replacing-a-server", "On b, start", "hearth@core", "erase"];
+    assert!(steps.map(|step| report.find(step).expect(step)).is_sorted(), "{report}");
+}
+
+#[test]
+fn a_change_that_strands_the_data_needs_force_and_erases_nothing() {
+    let first = EXAMPLE.to_owned() + &host("a", "10.1.0.9", "database");
+    let external = "[settings.store]\ncontact_points = ['db']\n\
+                    datacenters = { eu-west = 'a', us-east = 'b', ap-south = 'c' }";
+    let without_servers =
+        first.replace("[\"database\"]", "['core']").replace("'database'", "'core'");
+    let more = host("b", "10.2.0.9", "database").replace("eu-west", "us-east")
+        + &host("c", "10.3.0.9", "database").replace("eu-west", "ap-south");
+    for (plan, at, problem) in [
+        (first.replace("= \"cassandra\"", "= 'scylladb'"), "'scylladb'", "type has changed"),
+        (first.replace("factor = 1", "factor = 2") + &more, "factor = 2", "factor has changed"),
+        (first.replace("'eu-west'", "'us-east'"), "name = 'a'", "cannot leave eu-west/rack1"),
+        (first.clone() + "rack = 'other'", "name = 'a'", "cannot leave eu-west/rack1"),
+        (first.replace("'a'", "'b'"), "name = 'b'", "address of \"a\""),
+        (without_servers + external, "[settings.store]", "keeps no server"),
+    ] {
+        let init = Fixture::new();
+        init.run(&first, false).unwrap();
+        let (before, error) = (init.files(), init.run(&plan, false).unwrap_err());
+        let line = plan.lines().position(|line| line.contains(at)).unwrap() + 1;
+        assert!(error.contains(&format!("line {line}: ")) && error.contains(problem), "{error}");
+        assert_eq!(init.files(), before);
+        assert!(!init.run(&plan, true).unwrap().contains("erase"), "{problem}");
+    }
+}
