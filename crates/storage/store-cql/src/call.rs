@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{DbError, ExecutionError, RequestAttemptError};
 use scylla::response::{PagingState, PagingStateResponse};
@@ -23,6 +24,7 @@ const ATTEMPTS_MAX: u32 = 3;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 /// Delay between attempts. Connection errors occur immediately, but reconnecting takes a moment.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+const REJECTION_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The effect of a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,14 +66,26 @@ pub(super) fn rejection_reason(error: &ExecutionError) -> Option<String> {
     }
 }
 
-/// Returns [`StoreError::Rejected`] if the error has a [`rejection_reason`].
-pub(super) fn check_rejection(error: &ExecutionError) -> Result<(), StoreError> {
-    let Some(detail) = rejection_reason(error) else { return Ok(()) };
-    tracing::warn!(detail, "the database rejected a statement");
-    Err(StoreError::Rejected { detail })
+/// Logs rejected statements at a limited rate, because callers retry them many times per second.
+#[derive(Default)]
+pub(super) struct Rejections {
+    warned_at: Mutex<Option<Instant>>,
 }
 
-/// Classifies a driver error that has passed [`check_rejection`]. Only errors raised before
+impl Rejections {
+    /// Returns [`StoreError::Rejected`] if the error has a [`rejection_reason`].
+    pub(super) fn check(&self, error: &ExecutionError) -> Result<(), StoreError> {
+        let Some(detail) = rejection_reason(error) else { return Ok(()) };
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|at| at.elapsed() >= REJECTION_WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            tracing::warn!(detail, "the database rejected a statement");
+        }
+        Err(StoreError::Rejected { detail })
+    }
+}
+
+/// Classifies a driver error that has passed [`Rejections::check`]. Only errors raised before
 /// anything was sent to a replica count as [`Failure::NotApplied`].
 pub(super) fn classify(error: &ExecutionError) -> Failure {
     let count = |answering: i32| usize::try_from(answering).unwrap_or(0);
@@ -189,7 +203,7 @@ impl Scylla {
                 routing.record_success(attempt_started);
                 return Ok(());
             };
-            check_rejection(&error)?;
+            self.rejections.check(&error)?;
             let failure = classify_speculative(attempt_started, &error);
             tracing::debug!(%error, ?failure, attempt, "write attempt failed");
             outcome_unknown |= matches!(failure, Failure::InDoubt { .. });
@@ -269,7 +283,7 @@ impl Scylla {
                 }
                 Err(error) => error,
             };
-            check_rejection(&error)?;
+            self.rejections.check(&error)?;
             let failure = classify(&error);
             tracing::debug!(%error, ?failure, attempt, "read attempt failed");
             if has_too_many_tombstones(&error) {
@@ -307,6 +321,8 @@ impl Scylla {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use scylla::statement::Consistency;
 
     use super::*;
@@ -336,8 +352,20 @@ mod tests {
     fn unreadable_permissions_are_an_outage_and_not_a_rejection() {
         let reason = "Unable to perform authorization of permissions: Cannot achieve consistency";
         let error = RequestAttemptError::DbError(DbError::Unauthorized, reason.into());
-        assert_eq!(check_rejection(&ExecutionError::LastAttemptError(error)), Ok(()));
-        assert!(check_rejection(&db(DbError::Unauthorized)).is_err());
+        let rejections = Rejections::default();
+        assert_eq!(rejections.check(&ExecutionError::LastAttemptError(error)), Ok(()));
+        assert!(rejections.check(&db(DbError::Unauthorized)).is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_minute_of_rejections_is_logged_six_times() {
+        let (rejections, mut warnings) = (Rejections::default(), BTreeSet::new());
+        for _ in 0..1_200 {
+            assert!(rejections.check(&db(DbError::Unauthorized)).is_err());
+            warnings.insert(*rejections.warned_at.lock());
+            tokio::time::advance(Duration::from_millis(50)).await;
+        }
+        assert_eq!(warnings.len(), 6);
     }
 
     #[tokio::test(start_paused = true)]

@@ -23,7 +23,7 @@ use uuid::Uuid;
 use wire::{Epoch, Era, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use self::columns::{fence_mode_code, forks_value};
-use super::call::{Failure, check_rejection, classify, unavailable};
+use super::call::{Failure, classify, unavailable};
 use super::clocks::SKEW_MAX;
 use super::handle::{Handle, shard_key, shard_values};
 use super::routing::{self, Routing};
@@ -340,7 +340,7 @@ impl Handle {
             let response = self.scylla.session.execute_bound_unpaged(&write).await;
             permit.finish(response.is_ok());
             if let Err(error) = &response {
-                check_rejection(error)?;
+                self.scylla.rejections.check(error)?;
             }
             let error = match applied(response) {
                 Ok(true) => return Ok(Cas::Applied),

@@ -256,6 +256,7 @@ pub struct Scylla {
     open_batches: Arc<batch::OpenBatches>,
     revocations: Arc<cores::Revocations>,
     outages: Arc<Outages>,
+    rejections: Arc<call::Rejections>,
     sender_budgets: Arc<senders::Budgets>,
     /// See [`Scylla::has_blocked_leases`].
     blocked_at: Arc<Mutex<Option<Instant>>>,
@@ -287,6 +288,7 @@ impl Scylla {
             open_batches: Arc::default(),
             revocations: Arc::default(),
             outages: Arc::default(),
+            rejections: Arc::default(),
             sender_budgets: Arc::default(),
             blocked_at: Arc::default(),
         })

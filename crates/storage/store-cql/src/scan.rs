@@ -12,9 +12,7 @@ use scylla::value::{CqlValue, Row};
 use serde::{Deserialize, Serialize};
 use store::contract::StoreError;
 
-use super::call::{
-    Failure, check_rejection, classify, has_too_many_tombstones, is_read_failure, read_failed,
-};
+use super::call::{Failure, classify, has_too_many_tombstones, is_read_failure, read_failed};
 use super::handle::Handle;
 use super::routing::Routing;
 use super::slices::Slices;
@@ -165,7 +163,7 @@ impl Handle {
                 Err(error) => error,
             };
             tracing::debug!(%error, range.first, range.width, "scan attempt failed");
-            check_rejection(&error)?;
+            self.scylla.rejections.check(&error)?;
             if range.width == 0 && has_too_many_tombstones(&error) {
                 range.slices = Some(Slices::all());
                 return Ok(Page { rows: Vec::new(), rest: Some(range) });

@@ -10,7 +10,7 @@ use scylla::value::{CqlValue, Row};
 use serde::{Deserialize, Serialize};
 use store::contract::StoreError;
 
-use super::call::{check_rejection, has_too_many_tombstones};
+use super::call::has_too_many_tombstones;
 use super::handle::Handle;
 use super::routing::Routing;
 
@@ -122,7 +122,7 @@ impl Handle {
                 Ok(_) => "a slice has too many rows".to_owned(),
                 Err(error) if has_too_many_tombstones(&error) => error.to_string(),
                 Err(error) => {
-                    check_rejection(&error)?;
+                    self.scylla.rejections.check(&error)?;
                     return Err(failed(error.to_string()));
                 }
             };
