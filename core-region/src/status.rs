@@ -114,8 +114,10 @@ pub struct Stall {
 /// The operation that delays the writes to a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StallCause {
-    /// An append to the log, its votes, or a read of the fence.
+    /// An append to the log, or a read of the fence.
     Commit,
+    /// The same in a term that commits by votes, which arrive through the mesh or the store.
+    Votes,
     /// The renewal of this core's timed lease.
     Lease,
     /// The takeover of the shard.
@@ -126,10 +128,17 @@ pub enum StallCause {
     Projection,
 }
 
+impl StallCause {
+    pub(crate) fn is_commit(self) -> bool {
+        matches!(self, Self::Commit | Self::Votes)
+    }
+}
+
 impl fmt::Display for Stall {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let awaited = match self.cause {
             StallCause::Commit => "the store to confirm a commit",
+            StallCause::Votes => "a majority of regions to confirm a commit",
             StallCause::Lease => "the store to renew the timed lease",
             StallCause::Claim => "the takeover to finish",
             StallCause::Load => "the store to return a conversation",
@@ -213,7 +222,11 @@ impl Progress {
     }
 
     pub(crate) fn set_stall(&self, stall: Option<Stall>) {
-        self.status.lock().stall = stall;
+        let previous = std::mem::replace(&mut self.status.lock().stall, stall);
+        let lacks_votes = |it: Option<Stall>| it.is_some_and(|it| it.cause == StallCause::Votes);
+        if lacks_votes(stall) && !lacks_votes(previous) {
+            tracing::warn!("too few regions respond, commits are waiting");
+        }
         if stall.is_some() {
             self.stalls.notify_one();
         }

@@ -22,7 +22,7 @@ use topology::placement::{self, LiveNodes};
 use wire::limits::LOG_FRAME_BYTES;
 use wire::{Durability, Epoch, NodeId, NodeRole, Position, ShardId};
 
-use crate::status::{Progress, Stall, StallCause};
+use crate::status::{Progress, Stall};
 
 /// The core steps down when a commit has been waiting for this long.
 const COMMIT_STALL_MAX: Duration = Duration::from_secs(3);
@@ -94,7 +94,7 @@ impl History {
     fn is_lasting(&self, stall: Stall) -> bool {
         match self.shared {
             // Other causes are confirmed by a probe, which takes time too.
-            0 | 1 => stall.cause != StallCause::Commit || stall.duration >= COMMIT_STALL_MAX,
+            0 | 1 => !stall.cause.is_commit() || stall.duration >= COMMIT_STALL_MAX,
             shared => stall.duration >= COMMIT_STALL_MAX * 2_u32.pow(DOUBLINGS_MAX.min(shared - 1)),
         }
     }
@@ -141,9 +141,9 @@ impl StepDown {
                         .get(&shard)
                         .is_none_or(|at| at.elapsed() > RECONNECT_GRACE)
             });
-            let worst = lasting.max_by_key(|(_, stall)| stall.cause == StallCause::Commit);
+            let worst = lasting.max_by_key(|(_, stall)| stall.cause.is_commit());
             let Some((progress, stall)) = worst.filter(|_| !never_steps_down()) else { continue };
-            if stall.cause == StallCause::Commit || !self.probe(progress.shard()).await {
+            if stall.cause.is_commit() || !self.probe(progress.shard()).await {
                 return (progress, stall);
             }
             sleep(PROBE_INTERVAL).await;

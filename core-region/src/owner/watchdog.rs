@@ -24,6 +24,7 @@ pub(super) struct Activity {
     pub(super) loads: Counts,
     pub(super) projections: Counts,
     pub(super) is_lease_expired: bool,
+    pub(super) has_voters: bool,
 }
 
 /// Tracks how long each kind of work has been unfinished.
@@ -38,16 +39,17 @@ pub(super) struct Watchdog {
 impl Watchdog {
     /// Returns the current stall. Call it once per `period`.
     pub(super) fn tick(&mut self, activity: Activity, period: Duration) -> Option<Stall> {
+        let check = if activity.has_voters { StallCause::Votes } else { StallCause::Commit };
         // Frames that wait for the timed lease are not evidence against this core's store.
-        let commit = if activity.is_lease_expired { StallCause::Lease } else { StallCause::Commit };
+        let commit = if activity.is_lease_expired { StallCause::Lease } else { check };
         let lags = [
-            (StallCause::Commit, self.checks.tick(activity.checks)),
+            (check, self.checks.tick(activity.checks)),
             (commit, self.commits.tick(activity.commits)),
             (StallCause::Load, self.loads.tick(activity.loads)),
             (StallCause::Projection, self.projections.tick(activity.projections)),
         ];
         let stalled = lags.into_iter().filter(|(_, ticks)| *ticks >= TICKS_MAX);
-        let worst = stalled.max_by_key(|(cause, ticks)| (*cause == StallCause::Commit, *ticks));
+        let worst = stalled.max_by_key(|(cause, ticks)| (cause.is_commit(), *ticks));
         worst.map(|(cause, ticks)| Stall { cause, duration: period * ticks })
     }
 

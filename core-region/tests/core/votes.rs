@@ -101,6 +101,23 @@ async fn a_commit_takes_one_round_trip_with_a_voter_and_two_without() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_isolated_owner_reports_that_votes_are_missing() {
+    let mut scene = Scene::start(THREE).await;
+    for region in [2, 3] {
+        scene.harness.kill(&node(&format!("r{region}/core/1")));
+    }
+    sleep(SETTLE).await;
+    let mut stream = scene.edge.open(scene.id.shard).await;
+    for region in [2, 3] {
+        scene.harness.simulated().cut(RegionId(1), RegionId(region));
+    }
+    stream.start(&ann(), scene.id, send("a", "x")).await;
+    sleep(SETTLE).await;
+    let stall = scene.harness.status(&node("r1/core/1"), &scene.id.shard).stall.unwrap();
+    assert!(stall.to_string().ends_with("a majority of regions to confirm a commit"), "{stall}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_burst_on_a_quiet_link_commits_in_one_round_trip() {
     const MESSAGES: usize = 50;
     let scene = Scene::start(THREE).await;

@@ -238,6 +238,7 @@ impl Pipeline {
                 finished: checked,
             },
             is_lease_expired: grant.is_some_and(|grant| !grant.is_some_and(is_valid)),
+            has_voters: self.has_voters(),
             ..Activity::default()
         }
     }
