@@ -5,6 +5,8 @@
 mod commands;
 #[cfg(test)]
 mod cost;
+#[cfg(test)]
+mod tests;
 mod verifier;
 
 use std::net::SocketAddr;
