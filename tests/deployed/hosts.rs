@@ -117,13 +117,13 @@ async fn survive(name: &str, duration: Duration, keys: &Path, lines: &Texts) -> 
     if matches!(name, "no-database" | "large-writes") && !has_reported_stall {
         failures.push(format!("/readyz of {host} did not report the stall"));
     }
-    if name == "database-clock" {
-        if !during.iter().chain(&afterwards).any(|(_, body)| body.contains("clock")) {
-            failures.push(format!("/readyz of {host} did not report the clock"));
-        }
-        if single_wait > WAIT_MAX {
-            failures.push(format!("a single-region writer waited {single_wait:.1?}"));
-        }
+    let has_reported_clock = during.iter().chain(&afterwards).any(|it| it.1.contains("clock"));
+    if name == "database-clock" && !has_reported_clock {
+        failures.push(format!("/readyz of {host} did not report the clock"));
+    }
+    // These faults leave every region connected, with a healthy core.
+    if matches!(name, "no-database" | "large-writes" | "database-clock") && single_wait > WAIT_MAX {
+        failures.push(format!("a single-region writer waited {single_wait:.1?}"));
     }
     let is_bystander = |shard: &&String| name == "cut" && !shard.contains("-r1-");
     for shard in before.keys().filter(is_bystander).filter(|it| before[*it] != after[*it]) {
