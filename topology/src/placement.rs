@@ -141,16 +141,14 @@ fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<Nod
 }
 
 /// Returns whether `me` may claim the shard. It must be the [`owner`]. Outside the home
-/// region, it must also see live cores in a majority of the zone's regions, including its own, so a
+/// region, it must also see live or draining cores in a majority of the zone's regions, including its own, so a
 /// partitioned region claims nothing. If both sides of a partition claimed, the conditional write
 /// would let only one win each time, but they would keep taking the shard from each other.
 #[must_use]
 pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) -> bool {
-    // Draining cores count only if `me` is one of them.
-    let draining = live.draining.iter().filter(|_| live.draining.contains(me));
     owner(world, shard, live).as_ref() == Some(me)
         && (me.region == world.serving_home(shard)
-            || has_majority(world, shard.zone, live.cores().chain(draining)))
+            || has_majority(world, shard.zone, live.cores().chain(&live.draining)))
 }
 
 /// Returns whether `nodes` include a core in a majority of the zone's active regions.

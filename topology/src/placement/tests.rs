@@ -158,14 +158,14 @@ fn a_draining_core_is_chosen_only_if_there_is_no_other() {
 }
 
 #[test]
-fn only_a_draining_claimant_counts_draining_cores_towards_its_majority() {
+fn draining_cores_count_towards_a_claimants_majority() {
     let world = World::default_world();
     let shard = shard(1, Durability::MultiRegion);
     let claimant = node("r2/core/1");
     let other = node("r3/core/1");
     for is_draining in [false, true] {
         let live = LiveNodes::from_view([(&claimant, is_draining), (&other, true)]);
-        assert_eq!(may_claim(&world, &shard, &claimant, &live), is_draining);
+        assert!(may_claim(&world, &shard, &claimant, &live));
     }
 }
 

@@ -117,7 +117,7 @@ impl Runner {
         self.set_not_owner(successor.clone());
         if let Some(successor) = successor {
             self.discard_handoffs();
-            // Without the request, it would need active cores in a majority of the regions.
+            // The request spares the successor its wait for a release.
             handover::request_claim(&self.shared.mesh, self.shard, &successor, None).await;
         }
         self.backoff.pause().await;

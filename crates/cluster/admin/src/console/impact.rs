@@ -74,7 +74,7 @@ impl Model<'_> {
             detail,
             replicas_up,
             replicas_needed,
-            regions_active: self.names(self.largest_group(zone)),
+            regions_active: self.names(self.active_group(zone)),
             regions_needed: zone.majority(),
         }
     }
@@ -95,13 +95,14 @@ impl Model<'_> {
             };
             return (QuorumState::Lost, summary, format!("{cause}. {effect}."));
         }
-        let (group, total) = (self.largest_group(zone), zone.regions.len());
+        let (group, total) = (self.active_group(zone), zone.regions.len());
+        let running = self.largest_group(zone).len();
         let cores = format!("Cores are active and connected in {} of {total} regions", group.len());
         if total == 1 && group.is_empty() {
             let detail = "No other region can serve its tenants.".to_owned();
             return (QuorumState::Impaired, "has no active core", detail);
         }
-        if group.len() < zone.majority() {
+        if running < zone.majority() {
             let detail = format!("{cores}. A write succeeds only if it reaches a running owner.");
             return (QuorumState::Impaired, "has no quorum for takeovers", detail);
         }
@@ -109,6 +110,10 @@ impl Model<'_> {
         let critical = self.names(critical.map(|it| it.region)).join(" or ");
         if !failed.is_empty() && !critical.is_empty() {
             let detail = format!("{cause}. The quorum cannot survive the loss of {critical}.");
+            return (QuorumState::AtRisk, AT_RISK, detail);
+        }
+        if group.len() < running && group.len() <= zone.majority() {
+            let detail = format!("{cores}. If one fails, a takeover needs the drained cores.");
             return (QuorumState::AtRisk, AT_RISK, detail);
         }
         if group.len() < total && group.len() == zone.majority() {

@@ -2,7 +2,7 @@
 //!
 //! A zone depends on two majorities. Multi-region writes and all changes of ownership need a
 //! majority of its store replicas. An unplanned takeover by another region also needs connected
-//! cores in a majority of its regions. Draining a region or cutting a link affects only the second.
+//! cores in a majority of its regions. Cutting a link affects only the second.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,12 +73,19 @@ impl Model<'_> {
         running.iter().copied().filter(has_route).collect()
     }
 
-    /// Returns the largest group of the zone's regions that have active cores and are connected.
+    /// Returns the largest group of the zone's regions that have running cores and are connected.
     pub(super) fn largest_group(&self, zone: &Zone) -> Regions {
-        let regions = self.active(NodeRole::Core).map(|core| core.region);
+        let running = self.nodes.iter().filter(|(_, liveness)| **liveness != Liveness::Down);
+        let cores = running.filter(|(node, _)| node.role == NodeRole::Core);
+        let regions = cores.map(|(core, _)| core.region);
         let regions: Regions = regions.filter(|region| zone.regions.contains(region)).collect();
         let groups = regions.iter().map(|region| &self.reachable(*region) & &regions);
         groups.max_by_key(Regions::len).unwrap_or_default()
+    }
+
+    /// Returns the regions of the [largest group](Self::largest_group) that are not drained.
+    pub(super) fn active_group(&self, zone: &Zone) -> Regions {
+        &self.largest_group(zone) & &self.active(NodeRole::Core).map(|core| core.region).collect()
     }
 
     /// Returns the model after all possible takeovers and handovers have completed.
@@ -102,9 +109,9 @@ impl Model<'_> {
             side = self
                 .reachable(current.map_or(self.world.serving_home(shard), |owner| owner.region));
         }
-        let cores = self.active(NodeRole::Core).filter(|core| side.contains(&core.region));
-        let draining = self.nodes.keys().filter(|node| is(node, Liveness::Leaving));
-        let nodes = cores.chain(draining).map(|node| (node, is(node, Liveness::Leaving)));
+        let running = self.nodes.keys().filter(|node| !is(node, Liveness::Down));
+        let nodes = running.filter(|node| side.contains(&node.region));
+        let nodes = nodes.map(|node| (node, is(node, Liveness::Leaving)));
         let live = LiveNodes::from_view(nodes).with_failed_over(self.failed_over.clone());
         let next = placement::owner(self.world, shard, &live);
         match current {

@@ -59,10 +59,10 @@ fn a_dry_run_forecasts_the_quorum_the_moves_and_the_effect_on_tenants() {
         (vec![kill, "kill eu-west"], "restore eu-west", "at-risk", (16, 0), Some("available")),
         (vec![kill], "restore ap-south", "healthy", (8, 0), Some("available")),
         (vec![kill, "kill eu-west"], "kill us-east", "lost", (0, 8), Some("unavailable")),
-        // A drained region keeps its replica, but its cores do not count towards a takeover.
+        // A drained region keeps its replica, and its cores count towards a takeover while they run.
         (vec![], "drain us-east", "at-risk", (4, 0), None),
-        (vec![kill], "drain us-east", "impaired", (4, 0), None),
-        (vec!["drain us-east"], kill, "impaired", (0, 8), Some("degraded")),
+        (vec![kill], "drain us-east", "at-risk", (4, 0), None),
+        (vec!["drain us-east"], kill, "at-risk", (4, 4), Some("available")),
         (vec![cut], "cut eu-west ap-south", "at-risk", (4, 0), Some("degraded")),
         (vec![kill], cut, "impaired", (0, 0), Some("degraded")),
         (vec![kill, cut], "heal us-east eu-west", "at-risk", (0, 0), Some("available")),
