@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conversation::log::LogFrame;
-use mesh::Mesh;
+use mesh::{Membership, Mesh, NodeState};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use store::{Store, StoreError};
@@ -22,7 +22,7 @@ use topology::placement::{self, LiveNodes};
 use wire::limits::LOG_FRAME_BYTES;
 use wire::{Durability, Epoch, NodeId, NodeRole, Position, ShardId};
 
-use crate::status::{Progress, Stall};
+use crate::status::{Progress, Stall, StallCause};
 
 /// The core steps down when a commit has been waiting for this long.
 const COMMIT_STALL_MAX: Duration = Duration::from_secs(3);
@@ -60,21 +60,26 @@ struct History {
     /// Takeovers only add to that load, so these make the core tolerate longer stalls.
     shared: u32,
     last_trouble_at: Option<Instant>,
-    /// The remote cores that were draining at that time.
-    draining: Vec<NodeId>,
-    /// Whether they have changed since the last return. One that an operator has drained does not.
+    /// The membership at that time.
+    membership: Arc<Membership>,
+    /// Whether a remote core has stopped draining since this one's last return. One that was drained
+    /// for maintenance does not, or it comes back as a new incarnation.
     is_trouble_shared: bool,
 }
 
 impl History {
-    /// Records a stall or a probe, together with the remote cores that are draining now.
-    fn on_trouble(&mut self, draining: Vec<NodeId>) {
+    /// Records a stall or a probe. `is_remote` selects the cores whose trouble is independent.
+    fn on_trouble(&mut self, membership: Arc<Membership>, is_remote: impl Fn(&NodeId) -> bool) {
+        let has_returned = self.membership.nodes.iter().any(|(node, before)| {
+            let is_back = |now: &NodeState| !now.draining && now.incarnation == before.incarnation;
+            before.draining && is_remote(node) && membership.nodes.get(node).is_some_and(is_back)
+        });
         if self.last_trouble_at.is_none_or(|at| at.elapsed() > HISTORY_KEPT) {
             *self = Self::default();
-        } else if draining != self.draining {
+        } else if has_returned {
             self.is_trouble_shared = true;
         }
-        self.draining = draining;
+        self.membership = membership;
         self.last_trouble_at = Some(Instant::now());
     }
 
@@ -105,7 +110,11 @@ impl StepDown {
     pub(crate) async fn run(self) {
         let mut history = History::default();
         loop {
-            let (progress, stall) = self.wait_for_fault(&mut history).await;
+            let (progress, stall) = tokio::select! {
+                biased;
+                fault = self.wait_for_fault(&mut history) => fault,
+                fault = self.wait_for_regional_fault() => fault,
+            };
             let (node, shard) = (self.mesh.node(), progress.shard());
             tracing::warn!(%node, %shard, %stall, "writes have stalled, stepping down");
             self.announce(Some(shard));
@@ -130,7 +139,7 @@ impl StepDown {
         let mut last_without_alternative = HashMap::new();
         loop {
             self.stalls.notified().await;
-            history.on_trouble(self.remote_draining());
+            self.record_trouble(history);
             let lasting = self.stalled().filter(|(progress, stall)| {
                 let shard = progress.shard();
                 if !self.has_alternative(shard) {
@@ -148,6 +157,36 @@ impl StepDown {
             }
             sleep(PROBE_INTERVAL).await;
         }
+    }
+
+    /// Probes whenever a neighbour starts draining, and returns if two probes fail. Otherwise, in a
+    /// region that has lost its store, each idle core would hold up the shards in turn.
+    async fn wait_for_regional_fault(&self) -> (&Progress, Stall) {
+        let (me, mut membership) = (self.mesh.node(), self.mesh.membership());
+        let draining = |view: &Membership| {
+            let nodes = view.draining_flags().filter(|(_, is_draining)| *is_draining);
+            let cores = nodes.filter(|(node, _)| node.role == NodeRole::Core && *node != me);
+            cores.filter(|(node, _)| node.region == me.region).count()
+        };
+        let mut before = draining(&membership.borrow_and_update());
+        while membership.changed().await.is_ok() {
+            let now = draining(&membership.borrow_and_update());
+            let movable = self.shards.iter().find(|it| {
+                it.shard().durability == Durability::MultiRegion && self.has_alternative(it.shard())
+            });
+            let started = Instant::now();
+            if std::mem::replace(&mut before, now) < now
+                && let Some(progress) = movable
+                && !self.probe(progress.shard()).await
+                && !self.probe(progress.shard()).await
+            {
+                return (
+                    progress,
+                    Stall { cause: StallCause::Commit, duration: started.elapsed() },
+                );
+            }
+        }
+        std::future::pending().await
     }
 
     fn stalled(&self) -> impl Iterator<Item = (&Progress, Stall)> {
@@ -176,7 +215,7 @@ impl StepDown {
             let next_probe = Instant::now() + PROBE_INTERVAL;
             let is_healthy = self.probe(progress.shard()).await
                 && !self.stalled().any(|(it, _)| self.has_alternative(it.shard()));
-            history.on_trouble(self.remote_draining());
+            self.record_trouble(history);
             if !is_healthy {
                 failed_at = Instant::now();
             } else if progress.is_serving() || failed_at.elapsed() >= history.hold_down() {
@@ -186,15 +225,11 @@ impl StepDown {
         }
     }
 
-    /// Returns the draining cores of other regions, or all other draining cores if there is only one
-    /// region.
-    fn remote_draining(&self) -> Vec<NodeId> {
+    /// Cores of other regions count as remote, or all other cores if there is only one region.
+    fn record_trouble(&self, history: &mut History) {
         let (me, membership) = (self.mesh.node(), self.mesh.membership().borrow().clone());
-        let is_remote = |node: &NodeId| node.region != me.region || self.world.regions.len() == 1;
-        let draining = membership.draining_flags().filter(|(node, is_draining)| {
-            *is_draining && node.role == NodeRole::Core && *node != me && is_remote(node)
-        });
-        draining.map(|(node, _)| node.clone()).collect()
+        let is_apart = |node: &NodeId| node.region != me.region || self.world.regions.len() == 1;
+        history.on_trouble(membership, |it| it.role == NodeRole::Core && it != me && is_apart(it));
     }
 
     /// Returns whether this core can perform the steps of a commit with a frame of the maximum size,
@@ -236,6 +271,21 @@ mod tests {
     use wire::Slot;
 
     use super::*;
+
+    #[test]
+    fn a_remote_restart_is_not_shared_trouble_but_a_step_down_is() {
+        let view = |incarnation, draining| {
+            let state = NodeState { incarnation, draining, addr: ([127, 0, 0, 1], 1).into() };
+            Arc::new(Membership { nodes: [("r2/core/1".parse().unwrap(), state)].into() })
+        };
+        for (incarnation, is_shared) in [(2, false), (1, true)] {
+            let mut history = History::default();
+            for membership in [view(1, false), view(1, true), view(incarnation, false)] {
+                history.on_trouble(membership, |_| true);
+            }
+            assert_eq!(history.is_trouble_shared, is_shared);
+        }
+    }
 
     #[test]
     fn a_probe_is_a_valid_empty_frame_of_the_maximum_size() {

@@ -164,6 +164,19 @@ fn no_shard_moves_if_every_core_loses_the_store() {
 
 #[test]
 #[ignore = "soak: simulator"]
+fn service_continues_when_a_step_down_meets_further_trouble() {
+    let mut world = with_edges(&draw::small_world(), 1);
+    for (file, cores) in
+        [(include_str!("loss-while-stepped-down.toml"), 1), (include_str!("late-store.toml"), 4)]
+    {
+        world.regions[0].cores = cores;
+        let scenario = Scenario::parse(file, &|_| Ok(world.clone())).unwrap();
+        assert_passed(&run_seed(&scenario, 1));
+    }
+}
+
+#[test]
+#[ignore = "soak: simulator"]
 fn shards_stop_moving_if_all_cores_keep_stalling_in_turn() {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     let mut text = "name = \"overloaded-store\"\nworld = \"explore\"\nseconds = 130\n".to_owned();
