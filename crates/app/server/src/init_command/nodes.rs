@@ -101,6 +101,16 @@ fn entry(host: &Host, role: Role, index: u16) -> Vec<String> {
     lines
 }
 
+/// Returns the port of the edge's URL if clients connect to the edge itself. That is assumed if it
+/// terminates TLS, or the URL is plain HTTP to the host's address. Otherwise a proxy is in between.
+fn client_port(host: &Host, has_tls: bool) -> u16 {
+    let url = host.url.as_ref().and_then(|url| url::Url::parse(url).ok());
+    let is_own = |name: &str| name.trim_matches(['[', ']']) == host.address.as_str();
+    let direct =
+        url.filter(|url| has_tls || (url.scheme() == "http" && url.host_str().is_some_and(is_own)));
+    direct.and_then(|url| url.port_or_known_default()).unwrap_or(CLIENT_PORT)
+}
+
 /// Returns the keys of a role's file, as `section.key`.
 fn keys_of(role: Role) -> Vec<String> {
     let fields = if role == Role::Edge { EdgeConfig::FIELDS } else { CoreConfig::FIELDS };
@@ -197,7 +207,12 @@ impl Node<'_> {
         if role == Role::Worker && !values.contains_key("services.file") {
             self.add_file("services.toml", SERVICES);
         }
-        for (name, value) in self.defaults(cluster) {
+        let has_tls = values.contains_key("edge.tls_cert");
+        if let Some(url) = host.url.as_ref().filter(|url| has_tls && url.starts_with("http://")) {
+            let problem = "the edge has a tls_cert, but its url is not secure".to_owned();
+            self.errors.push(ConfigError { line: url.line, problem, hint: "use https://".into() });
+        }
+        for (name, value) in self.defaults(cluster, has_tls) {
             values.entry(name.to_owned()).or_insert(Located { value, line: host.line });
         }
         // A node must restart when its own entry changes, and with this comment its file does too.
@@ -256,7 +271,7 @@ impl Node<'_> {
         values
     }
 
-    fn defaults(&self, cluster: &Cluster<'_>) -> Vec<(&'static str, Value)> {
+    fn defaults(&self, cluster: &Cluster<'_>, has_tls: bool) -> Vec<(&'static str, Value)> {
         let Self { host, role, index, .. } = *self;
         let file = |name: &str| Value::from(format!("{role}/{name}"));
         let bind = |port: u16| {
@@ -279,10 +294,13 @@ impl Node<'_> {
         }
         if role == Role::Edge {
             values.push(("auth.keys", role.to_string().into()));
+            let port = client_port(host, has_tls);
             if host.is_loopback() {
-                values.push(("edge.bind", bind(CLIENT_PORT)));
+                values.push(("edge.bind", bind(port)));
             } else if host.ip().is_some_and(|ip| ip.is_ipv6()) {
-                values.push(("edge.bind", format!("[::]:{CLIENT_PORT}").into()));
+                values.push(("edge.bind", format!("[::]:{port}").into()));
+            } else if port != CLIENT_PORT {
+                values.push(("edge.bind", format!("0.0.0.0:{port}").into()));
             }
         } else if !cluster.is_external() {
             values.extend(cluster.store_settings());

@@ -52,13 +52,16 @@ fn nodes_accept_their_folders_and_each_secret_goes_only_where_it_is_read() {
     let init = Fixture::new();
     fs::write(init.0.path().join("chat.pem"), "of the edges").unwrap();
     let settings = "[settings.edge]\ntls_cert = 'chat.pem'\ntls_key = '/etc/ssl/chat.key'\n";
-    init.run(&format!("{EXAMPLE}{settings}"), false).unwrap();
+    let plan = format!("{EXAMPLE}{settings}");
+    assert!(init.run(&plan, false).unwrap_err().contains("use https://"));
+    init.run(&plan.replace("http://", "https://").replace(":8080", ""), false).unwrap();
     let core = CoreConfig::read(&init.path("us-2/core.toml")).unwrap();
     let context = NodeContext::read(&core.common, NodeRole::Core).unwrap();
     crate::node_process::store::options(&core, &context.world, context.node.region).unwrap();
     let edge = EdgeConfig::read_as(&init.path("us-2/edge.toml"), None).unwrap();
     let context = NodeContext::read(&edge.common, NodeRole::Edge).unwrap();
     assert_eq!(context.advertised.to_string(), "10.2.0.12:7401");
+    assert_eq!(edge.edge.bind.port(), 443);
     assert_eq!(fs::read_to_string(edge.edge.tls_cert.unwrap()).unwrap(), "of the edges");
 
     let files = init.files();
