@@ -162,7 +162,7 @@ async fn send_delayed(socket: Arc<UdpSocket>, queue: Arc<Queue>) {
 impl VirtualUdp for DelayedUdp {
     fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
         let conditions = self.gate.conditions();
-        match conditions.delivery(self.gate.region(), to) {
+        match conditions.delivery(self.gate.region(), to, datagram.len()) {
             Delivery::Lost => {}
             Delivery::Arrives(delay) => {
                 // Without a delay, send immediately. If the socket is not ready, queue the datagram

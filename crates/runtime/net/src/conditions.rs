@@ -1,10 +1,12 @@
-//! Network conditions between regions: partitions ("cuts"), one-way delays and packet loss.
+//! Network conditions between regions: partitions ("cuts"), one-way delays, packet loss and rate
+//! limits.
 //!
 //! All nodes of a process share one table, which can be changed while they run. Regions are
 //! identified by number.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tokio::time::Instant;
 
 /// The delivery outcome of one datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +35,50 @@ struct Shared {
     /// True if no link is cut or lossy, so that received datagrams need no lookup.
     is_clear: AtomicBool,
     table: RwLock<Table>,
-    rng: Mutex<StdRng>,
+    traffic: Mutex<Traffic>,
+}
+
+/// The state that datagrams change, for each direction between two regions.
+struct Traffic {
+    rng: StdRng,
+    /// When the last datagram was sent, and whether it was lost.
+    last: HashMap<(u16, u16), (Instant, bool)>,
+    /// When the bottleneck has forwarded all its queued datagrams.
+    idle_at: HashMap<(u16, u16), Instant>,
+}
+
+impl Traffic {
+    /// Samples a Gilbert-Elliott model in continuous time: a burst loses every datagram, and the
+    /// state of the previous datagram matters less the longer ago it was sent.
+    fn is_lost(&mut self, direction: (u16, u16), link: &Link) -> bool {
+        let (now, mut probability) = (Instant::now(), link.loss);
+        let memory = link.burst.mul_f64(1.0 - link.loss);
+        if let Some((at, was_lost)) = self.last.get(&direction).filter(|_| !memory.is_zero()) {
+            let correlation = (-(now - *at).div_duration_f64(memory)).exp();
+            probability += (f64::from(*was_lost) - link.loss) * correlation;
+        }
+        let is_lost = self.rng.random::<f64>() < probability;
+        self.last.insert(direction, (now, is_lost));
+        is_lost
+    }
+
+    /// Returns how long a datagram takes to pass the bottleneck, or `None` if its queue is full.
+    fn enqueue(
+        &mut self,
+        direction: (u16, u16),
+        limit: Bottleneck,
+        bytes: usize,
+    ) -> Option<Duration> {
+        let now = Instant::now();
+        let idle_at = self.idle_at.entry(direction).or_insert(now);
+        let start = now.max(*idle_at);
+        if start - now > limit.queue {
+            return None;
+        }
+        *idle_at =
+            start + Duration::from_secs_f64(bytes as f64 / f64::from(limit.bytes_per_s.get()));
+        Some(if limit.is_policer { Duration::ZERO } else { *idle_at - now })
+    }
 }
 
 #[derive(Default)]
@@ -51,8 +97,23 @@ pub struct Link {
     pub cut: bool,
     /// One-way delay. Applied only by a [`crate::ConditionedNet`] with delays enabled.
     pub delay: Duration,
-    /// Probability that a datagram is lost, in 0..=1. Losses are independent.
+    /// Probability that a datagram is lost, in 0..=1.
     pub loss: f64,
+    /// Mean duration of a burst of losses. With zero, losses are independent.
+    pub burst: Duration,
+    /// The link's rate limit. It applies where the delay does.
+    pub bottleneck: Option<Bottleneck>,
+}
+
+/// A rate limit with a drop-tail queue, which all nodes of the two regions share.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Bottleneck {
+    /// The rate in each direction.
+    pub bytes_per_s: NonZeroU32,
+    /// A datagram that would wait longer is dropped.
+    pub queue: Duration,
+    /// Whether it is a token bucket instead, which drops the same datagrams but delays none.
+    pub is_policer: bool,
 }
 
 fn pair(a: u16, b: u16) -> (u16, u16) {
@@ -67,7 +128,11 @@ impl Conditions {
             shared: Arc::new(Shared {
                 is_clear: AtomicBool::new(true),
                 table: RwLock::default(),
-                rng: Mutex::new(StdRng::seed_from_u64(seed)),
+                traffic: Mutex::new(Traffic {
+                    rng: StdRng::seed_from_u64(seed),
+                    last: HashMap::new(),
+                    idle_at: HashMap::new(),
+                }),
             }),
         }
     }
@@ -92,6 +157,16 @@ impl Conditions {
         self.change(a, b, |link| link.loss = loss.clamp(0.0, 1.0));
     }
 
+    /// Sets the mean duration of the bursts in which losses between `a` and `b` occur.
+    pub fn set_burst(&self, a: u16, b: u16, burst: Duration) {
+        self.change(a, b, |link| link.burst = burst);
+    }
+
+    /// Sets or removes the rate limit between `a` and `b`.
+    pub fn set_bottleneck(&self, a: u16, b: u16, bottleneck: Option<Bottleneck>) {
+        self.change(a, b, |link| link.bottleneck = bottleneck);
+    }
+
     /// Returns the conditions between `a` and `b`.
     #[must_use]
     pub fn link(&self, a: u16, b: u16) -> Link {
@@ -114,23 +189,24 @@ impl Conditions {
         Gate { conditions: self.clone(), addr, region, registration }
     }
 
-    /// Decides whether and when a datagram from `region` reaches `other`. Within a region, and to
-    /// an unregistered address, datagrams arrive immediately.
+    /// Decides whether and when a datagram of `bytes` from `region` reaches `other`. Within a
+    /// region, and to an unregistered address, datagrams arrive immediately.
     #[must_use]
-    pub fn delivery(&self, region: u16, other: SocketAddr) -> Delivery {
-        let link = self.read(|table| {
+    pub fn delivery(&self, region: u16, other: SocketAddr, bytes: usize) -> Delivery {
+        let found = self.read(|table| {
             let (other, _) = *table.regions.get(&other)?;
-            table.links.get(&pair(region, other)).copied()
+            Some(((region, other), *table.links.get(&pair(region, other))?))
         });
-        let Some(link) = link else { return Delivery::Arrives(Duration::ZERO) };
-        if link.cut || (link.loss > 0.0 && self.draw() < link.loss) {
+        let Some((direction, link)) = found else { return Delivery::Arrives(Duration::ZERO) };
+        let traffic = || self.shared.traffic.lock();
+        if link.cut || (link.loss > 0.0 && traffic().is_lost(direction, &link)) {
             return Delivery::Lost;
         }
-        Delivery::Arrives(link.delay)
-    }
-
-    fn draw(&self) -> f64 {
-        self.shared.rng.lock().random()
+        let queued = match link.bottleneck {
+            Some(limit) => traffic().enqueue(direction, limit, bytes),
+            None => Some(Duration::ZERO),
+        };
+        queued.map_or(Delivery::Lost, |queued| Delivery::Arrives(queued + link.delay))
     }
 
     fn read<T>(&self, f: impl FnOnce(&Table) -> T) -> T {
@@ -169,7 +245,7 @@ impl Gate {
     #[must_use]
     pub fn passes(&self, from: SocketAddr) -> bool {
         self.conditions.shared.is_clear.load(Ordering::Acquire)
-            || self.conditions.delivery(self.region, from) != Delivery::Lost
+            || self.conditions.delivery(self.region, from, 0) != Delivery::Lost
     }
 
     /// Returns whether the link to the region of `from` is cut. Use this for datagrams whose loss
@@ -223,10 +299,13 @@ mod tests {
         conditions.set_delay(2, 1, Duration::from_millis(40));
         conditions.cut(1, 2);
         assert!(!one.passes(addr(2)) && !two.passes(addr(1)) && one.is_cut(addr(2)));
-        assert_eq!(conditions.delivery(1, addr(2)), Delivery::Lost);
+        assert_eq!(conditions.delivery(1, addr(2), 1), Delivery::Lost);
         conditions.heal(2, 1);
         assert!(one.passes(addr(2)) && two.passes(addr(1)) && !one.is_cut(addr(2)));
-        assert_eq!(conditions.delivery(1, addr(2)), Delivery::Arrives(Duration::from_millis(40)));
+        assert_eq!(
+            conditions.delivery(1, addr(2), 1),
+            Delivery::Arrives(Duration::from_millis(40))
+        );
     }
 
     #[test]
@@ -249,6 +328,22 @@ mod tests {
         assert_ne!(drawn(7), drawn(8));
         let lost = drawn(7).iter().filter(|passed| !**passed).count();
         assert!((200..400).contains(&lost), "{lost} of 1000 at 30 %");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bursts_keep_the_loss_rate_but_take_consecutive_datagrams() {
+        let conditions = Conditions::new(1);
+        let (one, _two) = (conditions.register(addr(1), 1), conditions.register(addr(2), 2));
+        conditions.set_loss(1, 2, 0.1);
+        conditions.set_burst(1, 2, Duration::from_millis(10));
+        let mut lost = Vec::new();
+        for _ in 0..20_000 {
+            tokio::time::advance(Duration::from_millis(1)).await;
+            lost.push(!one.passes(addr(2)));
+        }
+        let bursts = lost.split(|is_lost| !is_lost).filter(|run| !run.is_empty());
+        let (count, total) = (bursts.clone().count(), bursts.flatten().count());
+        assert!((150..250).contains(&count) && (1_500..2_500).contains(&total), "{count}, {total}");
     }
 
     #[test]

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | [`tcp`] | [`Stream`] and [`Listener`]; a plain TCP socket needs no boxing or dynamic dispatch |
 //! | [`udp`] | [`Udp`]: an OS socket that the mesh may drive with segmentation offload, or a [`VirtualUdp`] |
-//! | [`conditions`] | partitions, delays and packet loss between regions, adjustable at run time |
+//! | [`conditions`] | partitions, delays, packet loss and rate limits between regions, adjustable at run time |
 //! | [`conditioned`] | a [`Net`] that applies those conditions |
 //!
 //! This crate does not depend on quinn's types and contains no access control.
@@ -34,7 +34,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 pub use conditioned::ConditionedNet;
-pub use conditions::{Conditions, Gate};
+pub use conditions::{Bottleneck, Conditions, Gate};
 #[cfg(feature = "test-util")]
 pub use memory::MemoryNet;
 pub use os::OsNet;

@@ -121,7 +121,8 @@ struct Socket {
 
 impl VirtualUdp for Socket {
     fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
-        if let Delivery::Arrives(delay) = self.gate.conditions().delivery(self.gate.region(), to)
+        let delivery = self.gate.conditions().delivery(self.gate.region(), to, datagram.len());
+        if let Delivery::Arrives(delay) = delivery
             && let Some(inbox) = INBOXES.lock().get_mut(&to)
         {
             inbox.count += 1;
