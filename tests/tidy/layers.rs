@@ -256,6 +256,7 @@ const FORBIDDEN_DEPS: &[(&str, &str)] =
 /// The crates that may use each external library directly. Other crates go through these owners.
 const OWNERS: &[(&str, &[&str])] = &[
     ("quinn", &["mesh"]),
+    ("quinn-proto", &["mesh"]),
     ("foca", &["mesh"]),
     ("fjall", &["store"]),
     ("scylla", &["store-cql"]),

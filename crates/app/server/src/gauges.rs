@@ -42,6 +42,18 @@ pub(crate) fn set_peers(is_started: bool, up: usize, missing: usize) {
     metrics::gauge!("hearth_peers_missing").set(missing as f64);
 }
 
+/// Reports the worst of the nodes' links to each region. `/status` lists every link.
+pub(crate) fn set_links(world: &World, nodes: &[Node]) {
+    let links: Vec<_> = nodes.iter().flat_map(|node| node.mesh.links()).collect();
+    for region in &world.regions {
+        let links = || links.iter().filter(|link| link.peer.region == region.id);
+        let loss = links().filter_map(|link| link.loss).fold(0.0, f64::max);
+        let window = links().filter_map(|link| link.window_bytes).min().unwrap_or(0);
+        metrics::gauge!("hearth_mesh_loss_ratio", "to" => region.name.clone()).set(loss);
+        metrics::gauge!("hearth_mesh_window_bytes", "to" => region.name.clone()).set(window as f64);
+    }
+}
+
 /// Marks the regions that a planned change has taken out of service, or not yet put into it.
 pub(crate) fn set_out_of_service(world: &World, failed_over: &FailedOver) {
     for region in world.regions.iter().chain(&world.retired) {

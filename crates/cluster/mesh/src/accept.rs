@@ -78,7 +78,8 @@ async fn admit(ctx: &Arc<NodeContext>, incoming: Incoming) -> Result<(), DialErr
     let peer_hello = handshake::recv_hello(ctx, &connection, &peer, &mut control).await?;
     let own_hello = handshake::hello(ctx, peer_hello.connection, ctx.peers.last_lost_id(&peer));
     let dialled_by_smaller = peer < ctx.node;
-    let link = Link::new(peer, connection, peer_hello.connection, dialled_by_smaller, &peer_hello);
+    let id = peer_hello.connection;
+    let link = Link::new(peer, connection, id, dialled_by_smaller, &peer_hello, &ctx.paths);
     handshake::send_hello(&mut control, None, own_hello).await?;
     dial::install(ctx, link, control, &peer_hello, peer_hello.lost);
     Ok(())

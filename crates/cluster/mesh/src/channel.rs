@@ -6,14 +6,16 @@
 //! sender and one frame in the receiver.
 
 use std::io;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::OptionFuture;
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio_rustls::TlsStream;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use wire::NodeId;
@@ -87,8 +89,9 @@ impl Channel {
                 writer: Some(writer),
                 outbox,
                 shared_features: None,
+                rerouted: None,
             },
-            receiver: Receiver { shared, reader, inbox: Inbox::default() },
+            receiver: Receiver { shared, reader, inbox: Inbox::default(), rerouted: None },
         }
     }
 
@@ -96,6 +99,13 @@ impl Channel {
     /// known yet.
     pub(crate) fn with_features(mut self, shared: Option<Features>) -> Self {
         self.sender.shared_features = shared;
+        self
+    }
+
+    /// Makes the channel break when the token is cancelled.
+    pub(crate) fn until(mut self, rerouted: Option<CancellationToken>) -> Self {
+        self.sender.rerouted.clone_from(&rerouted);
+        self.receiver.rerouted = rerouted.map(|token| Box::pin(token.cancelled_owned()));
         self
     }
 
@@ -194,6 +204,7 @@ pub struct Sender {
     outbox: Outbox,
     /// The features that both ends support.
     shared_features: Option<Features>,
+    rerouted: Option<CancellationToken>,
 }
 
 impl Sender {
@@ -316,6 +327,10 @@ impl Sender {
 
     /// Finishes the stream in the background. The link stays in use until the peer acknowledges it.
     fn end(&mut self) {
+        if self.rerouted.as_ref().is_some_and(CancellationToken::is_cancelled) {
+            // Retransmissions on the old route would arrive after the frames that replace them.
+            return self.reset_with(codes::ABORTED);
+        }
         let (Some(writer), Ok(runtime)) =
             (self.writer.take(), tokio::runtime::Handle::try_current())
         else {
@@ -368,11 +383,43 @@ enum Reader {
     Loopback(ReadEnd),
 }
 
+impl Reader {
+    /// Reads more data into the buffer. Returns `false` at the end of the stream.
+    async fn read(&mut self, inbox: &mut Inbox) -> Result<bool, RecvError> {
+        match self {
+            Self::Quic(stream) => {
+                let mut chunks = [const { Bytes::new() }; READ_CHUNKS_MAX];
+                match stream.read_chunks(&mut chunks).await {
+                    Ok(Some(count)) => {
+                        chunks.into_iter().take(count).for_each(|chunk| inbox.put(chunk))
+                    }
+                    Ok(None) => return Ok(false),
+                    Err(error) => return Err(broken_read(&error)),
+                }
+            }
+            Self::Tls(stream, buffer) => {
+                buffer.reserve(16 * 1024);
+                if stream.read_buf(buffer).await.map_err(|error| tunnel_error(&error))? == 0 {
+                    return Ok(false);
+                }
+                inbox.put(buffer.split().freeze());
+            }
+            Self::Loopback(pipe) => match pipe.read().await.map_err(RecvError::Broken)? {
+                Some(chunks) => chunks.into_iter().for_each(|chunk| inbox.put(chunk)),
+                None => return Ok(false),
+            },
+        }
+        Ok(true)
+    }
+}
+
 /// The receiving half of a channel. Dropping it signals the peer to stop sending.
 pub struct Receiver {
     shared: Arc<Shared>,
     reader: Reader,
     inbox: Inbox,
+    /// Resolves when the channel should be reopened on another route.
+    rerouted: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
 }
 
 impl Receiver {
@@ -401,38 +448,18 @@ impl Receiver {
                     return Err(RecvError::TooLarge(bytes));
                 }
             }
-            if !self.read().await? {
+            let rerouted = self.rerouted.as_mut().map(Pin::as_mut);
+            let has_more = tokio::select! {
+                biased;
+                Some(()) = OptionFuture::from(rerouted) => {
+                    return Err(RecvError::Broken("another route is better".to_owned()));
+                }
+                read = self.reader.read(&mut self.inbox) => read?,
+            };
+            if !has_more {
                 return if self.inbox.is_empty() { Ok(None) } else { Err(RecvError::Truncated) };
             }
         }
-    }
-
-    /// Reads more data into the buffer. Returns `false` at the end of the stream.
-    async fn read(&mut self) -> Result<bool, RecvError> {
-        match &mut self.reader {
-            Reader::Quic(stream) => {
-                let mut chunks = [const { Bytes::new() }; READ_CHUNKS_MAX];
-                match stream.read_chunks(&mut chunks).await {
-                    Ok(Some(count)) => {
-                        chunks.into_iter().take(count).for_each(|chunk| self.inbox.put(chunk))
-                    }
-                    Ok(None) => return Ok(false),
-                    Err(error) => return Err(broken_read(&error)),
-                }
-            }
-            Reader::Tls(stream, buffer) => {
-                buffer.reserve(16 * 1024);
-                if stream.read_buf(buffer).await.map_err(|error| tunnel_error(&error))? == 0 {
-                    return Ok(false);
-                }
-                self.inbox.put(buffer.split().freeze());
-            }
-            Reader::Loopback(pipe) => match pipe.read().await.map_err(RecvError::Broken)? {
-                Some(chunks) => chunks.into_iter().for_each(|chunk| self.inbox.put(chunk)),
-                None => return Ok(false),
-            },
-        }
-        Ok(true)
     }
 
     fn stop_with(&mut self, code: VarInt) {

@@ -21,6 +21,7 @@ use crate::channel::Channel;
 use crate::gossip_handle::GossipHandle;
 use crate::membership::Membership;
 use crate::options::Timings;
+use crate::path::Paths;
 use crate::peer_feedback::PeerFeedback;
 use crate::peer_table::PeerTable;
 use crate::sampler::Sampler;
@@ -79,6 +80,7 @@ pub(crate) struct NodeContext {
     pub(crate) endpoint: Endpoint,
     pub(crate) net: Arc<dyn net::Net>,
     pub(crate) peers: Arc<PeerTable>,
+    pub(crate) paths: Paths,
     pub(crate) gossip: GossipHandle,
     pub(crate) draining: watch::Sender<Draining>,
     pub(crate) membership: watch::Receiver<Arc<Membership>>,

@@ -243,7 +243,8 @@ async fn exchange_hellos(
     let hello = handshake::hello(ctx, id, ctx.peers.last_lost_id(peer));
     handshake::send_hello(&mut control, Some(&StreamHeader::Control), hello).await?;
     let peer_hello = handshake::recv_hello(ctx, connection, peer, &mut control).await?;
-    let link = Link::new(peer.clone(), connection.clone(), id, ctx.node < *peer, &peer_hello);
+    let is_smaller = ctx.node < *peer;
+    let link = Link::new(peer.clone(), connection.clone(), id, is_smaller, &peer_hello, &ctx.paths);
     install(ctx, link, control, &peer_hello, None);
     Ok(())
 }

@@ -11,8 +11,13 @@
 //! is lost, `dial` starts over. Autoscaled edges need not be listed (`edge_pool`), and can share a
 //! certificate (`wildcard`).
 //!
+//! # Packet loss
+//! Random loss does not shrink a link's window below a floor (`congestion`). A long link that has
+//! seen loss sends each packet twice (`redundancy`). If the measured `loss` is heavy, channels move
+//! to a relay (`reroute`).
+//!
 //! # Channel lifecycle
-//! [`Mesh::open`] uses the direct link or a relay, depending on measured round-trip times
+//! [`Mesh::open`] uses the direct link or a relay, depending on measured round-trip times and loss
 //! (`routes`, `open`, `relay`). Through a relay, the two ends run end-to-end TLS. On the peer,
 //! [`Mesh::accept`] yields the opener's id, the purpose, and a [`Channel`] of length-delimited
 //! frames (`frames`), bounded by the transport's flow control. A channel from a node to itself has
@@ -47,6 +52,7 @@ mod ca;
 mod channel;
 mod clock_watch;
 mod codes;
+mod congestion;
 mod context;
 mod dial;
 mod edge_pool;
@@ -67,17 +73,21 @@ mod link;
 mod link_driver;
 mod link_health;
 mod loopback;
+mod loss;
 mod membership;
 mod node;
 mod open;
 mod options;
 mod packet_filter;
+mod path;
 mod peer_feedback;
 mod peer_table;
 mod probe;
 mod proof;
 mod raw_stream;
+mod redundancy;
 mod relay;
+mod reroute;
 mod review;
 mod routes;
 mod sampler;

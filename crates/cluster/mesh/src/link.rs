@@ -13,9 +13,11 @@ use wire::NodeId;
 use wire::stream::{Hello, WorldDigests};
 use wire::version::Features;
 
-use crate::codes;
+use crate::loss::Loss;
+use crate::path::{Path, Paths};
 use crate::silence_clock::SilenceClock;
 use crate::wall_clock::signed_difference;
+use crate::{codes, routes};
 
 /// Minimum time that a superseded link stays open, because the peer may be opening a channel on it.
 const RETIRE_GRACE: Duration = Duration::from_secs(2);
@@ -41,6 +43,8 @@ pub(crate) struct Link {
     /// The peer's wall clock minus ours, in milliseconds. `None` until the peer reports its time.
     clock_difference: Mutex<Option<i64>>,
     pub(crate) silence: Mutex<SilenceClock>,
+    pub(crate) path: Arc<Path>,
+    pub(crate) loss: Mutex<Loss>,
     /// The sent bytes that have been added to the metrics.
     pub(crate) counted_bytes: AtomicU64,
     healthy: AtomicBool,
@@ -56,9 +60,11 @@ impl Link {
         id: u64,
         dialled_by_smaller: bool,
         hello: &Hello,
+        paths: &Paths,
     ) -> Self {
         Self {
             peer,
+            path: paths.track(connection.remote_address()),
             connection,
             id,
             dialled_by_smaller,
@@ -68,6 +74,7 @@ impl Link {
             world: Mutex::new(hello.world.clone()),
             clock_difference: Mutex::default(),
             silence: Mutex::new(SilenceClock::new(Instant::now())),
+            loss: Mutex::new(Loss::new(Instant::now())),
             counted_bytes: AtomicU64::new(0),
             healthy: AtomicBool::new(true),
             recently_active: AtomicBool::new(true),
@@ -128,6 +135,17 @@ impl Link {
     /// Returns the smoothed round-trip time.
     pub(crate) fn rtt(&self) -> Duration {
         self.connection.rtt()
+    }
+
+    /// Returns the fraction of datagrams that are lost in the worse direction.
+    pub(crate) fn worst_loss(&self) -> f64 {
+        let loss = self.loss.lock();
+        loss.inbound().max(loss.outbound())
+    }
+
+    /// See [`routes::cost`].
+    pub(crate) fn cost(&self) -> Duration {
+        routes::cost(self.rtt(), self.worst_loss())
     }
 
     /// Marks the link as in use until the returned guard is dropped.

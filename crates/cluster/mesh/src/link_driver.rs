@@ -2,11 +2,12 @@
 //! node's links to the peer.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use quinn::ConnectionError;
 use tasks::clock;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 use wire::stream::{HEADER_BYTES_MAX, Notice};
 
 use crate::channel::{Channel, Receiver, Sender};
@@ -15,10 +16,12 @@ use crate::context::NodeContext;
 use crate::handshake;
 use crate::link::Link;
 use crate::link_health::URGENT_INTERVAL;
+use crate::reroute::Rerouter;
 use crate::streams;
 
 /// A report that cannot be written within this time is skipped.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(250);
+const PPM: f64 = 1e6;
 
 /// Serves the link until it is lost.
 pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Channel) {
@@ -30,6 +33,7 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     let mut urgent = tokio::time::interval(URGENT_INTERVAL);
     urgent.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut activity, mut must_report) = (ctx.peers.activity.subscribe(), false);
+    let mut rerouter = Rerouter::default();
     let connection = &link.connection;
     loop {
         let mut is_report_due = false;
@@ -58,7 +62,10 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
             Ok(()) = changes.changed() => has_changed = true,
             _ = urgent.tick(), if must_report => is_report_due = true,
             _ = ticks.tick(), if has_changed => is_report_due = true,
-            _ = reports.tick() => is_report_due = true,
+            _ = reports.tick() => {
+                rerouter.check(&ctx, &link.peer);
+                is_report_due = true;
+            }
         }
         if is_report_due {
             (must_report, has_changed) = (false, false);
@@ -90,6 +97,10 @@ async fn recv_notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) ->
             }
         }
         Ok(Notice::Clock(unix_ms)) => link.set_clock(unix_ms),
+        Ok(Notice::Datagrams { sent, lost_ppm }) => {
+            let received = link.path.received.load(Relaxed);
+            link.loss.lock().on_report(sent, received, f64::from(lost_ppm) / PPM, Instant::now());
+        }
         Ok(Notice::World(world)) => {
             let checked = handshake::check_worlds(&ctx.world.borrow(), &world);
             link.set_world(world);
@@ -109,10 +120,18 @@ async fn recv_notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) ->
     true
 }
 
-/// Sends our clock and our links to the peer. A peer that is not reading its control stream misses
+/// Sends our clock, our links and this link's loss to the peer. A peer that is not reading its control stream misses
 /// the report.
 async fn report(ctx: &NodeContext, link: &Link, sender: &mut Sender) {
-    let notices = [Notice::Clock(clock::unix_ms()), Notice::Links(ctx.peers.report(&link.peer))];
+    // Probes of the path MTU are expected to get lost.
+    let probes = link.connection.stats().path.sent_plpmtud_probes;
+    let sent = link.path.sent.load(Relaxed).saturating_sub(probes);
+    let lost_ppm = (link.loss.lock().inbound() * PPM) as u32;
+    let notices = [
+        Notice::Datagrams { sent, lost_ppm },
+        Notice::Clock(clock::unix_ms()),
+        Notice::Links(ctx.peers.report(&link.peer)),
+    ];
     for notice in notices {
         let _ = tokio::time::timeout(REPORT_TIMEOUT, sender.send(notice.to_bytes())).await;
     }

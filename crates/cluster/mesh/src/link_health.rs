@@ -8,12 +8,13 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::context::NodeContext;
 use crate::link::Link;
+use crate::redundancy;
 
 /// Interval between checks of a silent link, so that a peer that resumes can use its whole grace
 /// period. Also the minimum interval between reports that a link's activity has changed.
 pub(crate) const URGENT_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Updates the health and the traffic counters of all links, until the node stops.
+/// Updates the health, the redundancy and the traffic counters of all links, until the node stops.
 pub(crate) async fn watch(ctx: Arc<NodeContext>) {
     let mut ticks = ctx.timings.interval(ctx.timings.health_check);
     let mut urgent = tokio::time::interval(URGENT_INTERVAL);
@@ -21,6 +22,7 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
     let [local, remote] = ["own-region", "other-region"]
         .map(|to| metrics::counter!("hearth_mesh_sent_bytes_total", "destination" => to));
     let mut links = Vec::new();
+    let mut redundancy = redundancy::Policy::default();
     loop {
         tokio::select! {
             _ = ticks.tick() => links = ctx.peers.open_links(),
@@ -32,6 +34,7 @@ pub(crate) async fn watch(ctx: Arc<NodeContext>) {
             let counted = link.counted_bytes.swap(stats.udp_tx.bytes, Ordering::Relaxed);
             let sent = if link.peer.region == ctx.node.region { &local } else { &remote };
             sent.increment(stats.udp_tx.bytes - counted);
+            redundancy.update(link, &stats.path, ctx.timings.health_check);
             !check(&ctx, link, stats.udp_rx.datagrams)
         });
     }
@@ -49,6 +52,9 @@ fn check(ctx: &NodeContext, link: &Link, datagrams: u64) -> bool {
         ctx.peers.notify_change();
     }
     let healthy = silence < ctx.timings.link_silent;
+    if !healthy {
+        link.loss.lock().silent_at = Some(now);
+    }
     if link.set_healthy(healthy) != healthy {
         if healthy {
             link.silence.lock().on_recovery(now);

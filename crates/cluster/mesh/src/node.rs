@@ -25,13 +25,16 @@ use crate::context::{ACCEPT_QUEUE, Arrival, CALL_QUEUE, NodeContext, RELAYED_MAX
 use crate::error::{OpenError, StartError};
 use crate::gossip::Gossip;
 use crate::gossip_handle::GossipHandle;
+use crate::link::Link;
 use crate::link_health;
 use crate::membership::Membership;
 use crate::open::{self, Route};
 use crate::options::{MeshOptions, Timings};
+use crate::path::Paths;
 use crate::peer_feedback::PeerFeedback;
 use crate::peer_table::PeerTable;
 use crate::proof::IdentityError;
+use crate::redundancy;
 use crate::socket::{self, Mute};
 use crate::tls::Tls;
 use crate::wall_clock::WallClock;
@@ -53,7 +56,7 @@ struct Handle {
 }
 
 /// The state of the link to one peer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct LinkStatus {
     /// The node at the other end.
     pub peer: NodeId,
@@ -61,6 +64,11 @@ pub struct LinkStatus {
     pub up: bool,
     /// The direct link's measured round-trip time.
     pub rtt: Option<Duration>,
+    /// The fraction of this node's recent datagrams that the direct link lost, including those
+    /// whose copy arrived. Zero if the peer runs 0.2.0, which does not measure it.
+    pub loss: Option<f64>,
+    /// The direct link's congestion window, in bytes.
+    pub window_bytes: Option<u64>,
     /// The features that the peer announced when the link was established, or `None` if there is no
     /// link.
     pub features: Option<Features>,
@@ -99,6 +107,8 @@ impl Mesh {
         let table = Arc::new(PeerTable::new(node.clone()));
         let udp = net.udp(bind).map_err(failed)?;
         let socket = socket::wrap(udp, mute.clone(), table.packet_filter()).map_err(failed)?;
+        let paths = Paths::default();
+        let (socket, send_copies) = redundancy::wrap(socket, paths.clone());
         let local = socket.local_addr().map_err(failed)?;
         let config = transport::endpoint(&secret, incarnation, seed);
         let endpoint = Endpoint::new_with_abstract_socket(
@@ -116,6 +126,7 @@ impl Mesh {
         let (report_tx, reports) = queue::channel("mesh_accept", CALL_QUEUE);
         let ctx = Arc::new(NodeContext {
             peers: table,
+            paths,
             node,
             incarnation,
             features,
@@ -145,6 +156,7 @@ impl Mesh {
         let gossip = Gossip::new(ctx.clone(), membership_out, ctx.random());
         ctx.spawn("gossip", gossip.run(events));
         ctx.spawn("link health", link_health::watch(ctx.clone()));
+        ctx.spawn("copies", send_copies);
         ctx.spawn("clock", clock_watch::watch(ctx.clone()));
         ctx.spawn("accept", accept::accept(ctx.clone()));
         for (peer, addr) in peers {
@@ -189,7 +201,8 @@ impl Mesh {
     /// channel to this node itself stays in memory and is returned by its own [`Mesh::accept`].
     ///
     /// Success does not mean that the peer has accepted the channel. If the peer's accept queue is
-    /// full, it resets the channel as busy.
+    /// full, it resets the channel as busy. A channel for more than one call also breaks when a
+    /// clearly better route exists, and should then be opened again.
     ///
     /// # Errors
     /// See [`OpenError`].
@@ -431,9 +444,16 @@ impl Mesh {
                 _ => None,
             };
             let up = routes.direct.as_ref().is_some_and(|link| link.is_healthy());
-            let (rtt, features) =
-                routes.direct.map(|link| (link.rtt(), link.features.clone())).unzip();
-            Some(LinkStatus { peer, up, rtt, features, relayed_via })
+            let link = routes.direct.as_deref();
+            Some(LinkStatus {
+                peer,
+                up,
+                rtt: link.map(Link::rtt),
+                loss: link.map(|link| link.loss.lock().outbound()),
+                window_bytes: link.map(|link| link.connection.stats().path.cwnd),
+                features: link.map(|link| link.features.clone()),
+                relayed_via,
+            })
         };
         self.ctx().peers.nodes().into_iter().filter_map(status).collect()
     }

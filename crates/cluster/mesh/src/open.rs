@@ -12,9 +12,9 @@ use crate::context::NodeContext;
 use crate::error::OpenError;
 use crate::link::Link;
 use crate::peer_table::Routes;
-use crate::relay;
-use crate::routes::{Detour, prefers_detour};
+use crate::routes::{Detour, RouteKind, prefers_detour};
 use crate::stream_header::open_header;
+use crate::{relay, reroute};
 
 /// Total timeout for opening a channel.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -50,7 +50,11 @@ pub(crate) async fn open(
             }
             for route in plan(&routes, started.elapsed() > FIRST_DIAL_TIMEOUT) {
                 match try_route(ctx, route, peer, purpose).await {
-                    Ok(channel) => return Ok(channel),
+                    Ok(channel) => {
+                        let relayed = channel.is_relayed();
+                        let route = if relayed { RouteKind::Relayed } else { RouteKind::Direct };
+                        return Ok(channel.until(reroute::token(ctx, peer, purpose, route)));
+                    }
                     Err(error) => reason = error,
                 }
             }
@@ -100,7 +104,7 @@ pub(crate) fn plan(routes: &Routes, dial_overdue: bool) -> Vec<Route> {
             let shorter = routes
                 .detours
                 .first()
-                .filter(|detour| prefers_detour(link.rtt(), detour.rtt))
+                .filter(|detour| prefers_detour(link.cost(), detour.cost))
                 .map(through);
             shorter.into_iter().chain([Route::Direct(link.clone())]).collect()
         }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use crate::handshake_limiter::{Limiter, limiter};
 
 /// The header form bit, which only handshake packets set (RFC 9000, section 17.2).
-const LONG_HEADER: u8 = 0x80;
+pub(crate) const LONG_HEADER: u8 = 0x80;
 /// Source addresses can be spoofed, so they share a fixed number of token buckets.
 const BUCKETS: u64 = 128;
 /// The packets per bucket, as (burst, packets per second). A handshake takes about four.

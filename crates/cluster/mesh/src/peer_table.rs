@@ -9,12 +9,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use wire::stream::REPORTED_LINKS_MAX;
 use wire::{NodeId, NodeRole, RegionId};
 
 use crate::link::Link;
 use crate::packet_filter::PacketFilter;
-use crate::routes::{Detour, RelayCandidate, detours};
+use crate::routes::{Detour, RelayCandidate, RouteKind, detours};
 
 /// Link reports older than this are ignored, because the reporting peer may have lost those links
 /// since.
@@ -57,6 +58,8 @@ struct Peer {
     reported_at: Option<Instant>,
     /// Since when the peer reports that it no longer receives this node's packets.
     one_way_since: Option<Instant>,
+    /// For each route, the token that breaks the channels that this node has opened on it.
+    reroutes: BTreeMap<RouteKind, CancellationToken>,
 }
 
 /// Identifies a link that was lost.
@@ -207,6 +210,15 @@ impl PeerTable {
         self.peers.lock().get(node)?.link.clone()
     }
 
+    /// Runs `work` on the [rerouting](crate::reroute) tokens of a known peer.
+    pub(crate) fn with_reroutes<T>(
+        &self,
+        node: &NodeId,
+        work: impl FnOnce(&mut BTreeMap<RouteKind, CancellationToken>) -> T,
+    ) -> Option<T> {
+        self.peers.lock().get_mut(node).map(|peer| work(&mut peer.reroutes))
+    }
+
     /// Returns the id of the last lost link to `node`.
     pub(crate) fn last_lost_id(&self, node: &NodeId) -> Option<u64> {
         self.peers.lock().get(node)?.lost.map(|lost| lost.id)
@@ -294,7 +306,7 @@ impl PeerTable {
     }
 
     /// Builds the link report for `to`: our links that received a packet recently, with their
-    /// round-trip times in microseconds. A one-way link is reported only to its own peer.
+    /// [costs](Link::cost) in microseconds. A one-way link is reported only to its own peer.
     pub(crate) fn report(&self, to: &NodeId) -> Vec<(NodeId, u32)> {
         let peers = self.peers.lock();
         let others =
@@ -302,7 +314,7 @@ impl PeerTable {
         let listed = peers.get_key_value(to).into_iter().chain(others);
         let links = listed.filter_map(|(_, peer)| peer.active_link());
         let report = links.map(|link| {
-            (link.peer.clone(), u32::try_from(link.rtt().as_micros()).unwrap_or(u32::MAX))
+            (link.peer.clone(), u32::try_from(link.cost().as_micros()).unwrap_or(u32::MAX))
         });
         report.take(REPORTED_LINKS_MAX).collect()
     }
@@ -388,7 +400,7 @@ impl PeerTable {
             let from_relay = *relay.reported.get(target).filter(|_| relay.has_reported())?;
             Some(RelayCandidate {
                 via: via.clone(),
-                to_relay: link.rtt(),
+                to_relay: link.cost(),
                 from_relay,
                 draining: is_draining(via),
             })

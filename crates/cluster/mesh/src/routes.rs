@@ -1,18 +1,25 @@
 //! Chooses between the direct link and a relay in a third region, based on measured round-trip
-//! times. Performs no I/O.
+//! times and loss. Performs no I/O.
 
 use std::time::Duration;
 
 use wire::{NodeId, RegionId};
+
+/// The two ways to reach a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RouteKind {
+    Direct,
+    Relayed,
+}
 
 /// A node that could relay a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RelayCandidate {
     /// The relay's id.
     pub(crate) via: NodeId,
-    /// Round-trip time from this node to the relay, over a healthy link.
+    /// The [`cost`] of the healthy link from this node to the relay.
     pub(crate) to_relay: Duration,
-    /// Round-trip time from the relay to the target, as recently reported by the relay.
+    /// The cost of the relay's link to the target, as it has recently reported.
     pub(crate) from_relay: Duration,
     /// Whether the relay is draining.
     pub(crate) draining: bool,
@@ -23,17 +30,34 @@ pub(crate) struct RelayCandidate {
 pub(crate) struct Detour {
     /// The relay's id.
     pub(crate) via: NodeId,
-    /// The total round-trip time.
-    pub(crate) rtt: Duration,
+    /// The sum of the costs of both links.
+    pub(crate) cost: Duration,
     draining: bool,
 }
 
 /// A relayed route must be faster by this much and by 20%, because relaying has a cost and
 /// measurements are noisy.
 const DETOUR_GAIN: Duration = Duration::from_millis(10);
+/// Redundancy repairs nearly all losses up to this fraction of the datagrams.
+const REPAIRED_LOSS: f64 = 0.1;
+/// The time by which a retransmission waits longer than a round trip, for delayed acknowledgements.
+const ACK_DELAY: Duration = Duration::from_millis(25);
+
+/// Returns whether a link loses more datagrams than its redundancy repairs.
+pub(crate) fn is_heavy(loss: f64) -> bool {
+    loss > REPAIRED_LOSS
+}
+
+/// Returns a link's round-trip time plus a penalty for heavy loss, in the spirit of the ETX metric
+/// (De Couto and others, 2003). The penalty is steeper, because a lost packet also blocks those
+/// behind it: about one round trip at 20 % loss, and ten at 40 %.
+pub(crate) fn cost(rtt: Duration, loss: f64) -> Duration {
+    let transmissions = ((1.0 - REPAIRED_LOSS) / (1.0 - loss.clamp(REPAIRED_LOSS, 0.7))).powi(6);
+    rtt + (rtt + ACK_DELAY).mul_f64((transmissions - 1.0).max(0.0))
+}
 
 /// Returns the relayed routes from `local` to `target`, best first: draining relays last, and
-/// otherwise by round-trip time. A relay must be in a third region, so that its links fail
+/// otherwise by cost. A relay must be in a third region, so that its links fail
 /// independently of the direct one.
 pub(crate) fn detours(
     local: RegionId,
@@ -45,17 +69,23 @@ pub(crate) fn detours(
         .filter(|leg| leg.via.region != local && leg.via.region != target.region)
         .map(|leg| Detour {
             via: leg.via,
-            rtt: leg.to_relay + leg.from_relay,
+            cost: leg.to_relay + leg.from_relay,
             draining: leg.draining,
         })
         .collect();
-    detours.sort_by(|a, b| (a.draining, a.rtt, &a.via).cmp(&(b.draining, b.rtt, &b.via)));
+    detours.sort_by(|a, b| (a.draining, a.cost, &a.via).cmp(&(b.draining, b.cost, &b.via)));
     detours
 }
 
 /// Returns whether a relayed route is fast enough to be preferred over a healthy direct link.
 pub(crate) fn prefers_detour(direct: Duration, detour: Duration) -> bool {
     detour + DETOUR_GAIN < direct && detour * 5 < direct * 4
+}
+
+/// Returns whether relayed channels should return to a healthy direct link. Between this and
+/// [`prefers_detour`] lies a range in which channels stay where they are.
+pub(crate) fn prefers_direct(direct: Duration, detour: Duration) -> bool {
+    direct <= detour + DETOUR_GAIN
 }
 
 #[cfg(test)]
@@ -95,6 +125,15 @@ mod tests {
         assert!(
             relays(vec![leg("r1/core/2", 1, 1, false), leg("r3/core/2", 1, 1, false)]).is_empty()
         );
+    }
+
+    #[test]
+    fn the_longer_a_detour_is_the_more_loss_it_takes_to_prefer_it() {
+        let ms = Duration::from_millis;
+        let is_preferred =
+            |direct, detour, loss| prefers_detour(cost(ms(direct), loss), ms(detour));
+        assert_eq!([0.1, 0.2].map(|loss| is_preferred(190, 192, loss)), [false, true]);
+        assert_eq!([0.2, 0.4, 1.0].map(|loss| is_preferred(68, 314, loss)), [false, true, true]);
     }
 
     #[test]

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quinn::congestion::CubicConfig;
 use quinn::{
     AckFrequencyConfig, ConnectionId, ConnectionIdGenerator, EndpointConfig, IdleTimeout,
     MtuDiscoveryConfig, ServerConfig, TransportConfig, VarInt,
@@ -14,6 +13,7 @@ use rand::{Rng, SeedableRng};
 use ring::hmac;
 use wire::NodeId;
 
+use crate::congestion;
 use crate::options::Timings;
 use crate::proof::IdentityError;
 use crate::tls::Tls;
@@ -40,10 +40,6 @@ const CID_BYTES: usize = 8;
 /// Round-trip time assumed before the first measurement. A lost initial packet is retransmitted
 /// after three times this value.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
-/// Initial congestion window, in bytes. The window of a quiet link never grows, and a failover sends
-/// seconds of queued messages over such links. With QUIC's default of 12 kB, slow start would add
-/// several round trips to the pause.
-const INITIAL_WINDOW_BYTES: u64 = 256 * 1024;
 
 /// Number of packets that a peer may leave unacknowledged for up to 25 ms. With QUIC's default of
 /// one, a third of the packets on a link with small frames are acknowledgements. A higher number
@@ -58,14 +54,12 @@ const KEEP_ALIVE_LEAD: Duration = Duration::from_millis(10);
 pub(crate) fn transport(timings: &Timings) -> Arc<TransportConfig> {
     let mut config = TransportConfig::default();
     let idle = IdleTimeout::try_from(timings.link_idle).unwrap_or_else(|_| VarInt::MAX.into());
-    let mut congestion = CubicConfig::default();
-    congestion.initial_window(INITIAL_WINDOW_BYTES);
     let mut acks = AckFrequencyConfig::default();
     // As in RFC 9000, a gap is acknowledged at once.
     acks.ack_eliciting_threshold(UNACKNOWLEDGED_PACKETS).reordering_threshold(VarInt::from_u32(1));
     config
         .ack_frequency_config(Some(acks))
-        .congestion_controller_factory(Arc::new(congestion))
+        .congestion_controller_factory(Arc::new(congestion::Factory))
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(timings.keep_alive))
         .initial_rtt(INITIAL_RTT)

@@ -47,6 +47,7 @@ impl LocalWorld {
             gauges::set_shards(world, zone, &own);
         }
         gauges::set_stalls(world, &own);
+        gauges::set_links(world, &own);
         gauges::set_tasks(&own);
         gauges::set_disk(data_dir);
         self.refresh_store_metrics(scraped);

@@ -46,6 +46,7 @@ impl Process {
         let addresses = self.shared.addresses.borrow().clone();
         let missing = addresses.iter().filter(|(peer, _)| *peer != id && !members.is_alive(peer));
         gauges::set_peers(node.is_some(), node.map_or(0, Node::peers_up), missing.count());
+        gauges::set_links(world, node.cloned().as_slice());
         let has_core = |region: &&RegionId| {
             let is_core = |peer: &NodeId| peer.role == NodeRole::Core && peer.region == **region;
             members.nodes.keys().any(is_core)

@@ -72,6 +72,7 @@ pub(super) const QUEUES: &[&str] = &[
     "media_images",
     "media_transfers",
     "mesh_accept",
+    "mesh_copies",
     "mesh_gossip",
     "mesh_handshakes",
     "mesh_relays",

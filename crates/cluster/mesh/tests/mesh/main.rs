@@ -8,6 +8,7 @@ mod edge_pool;
 mod idle;
 mod links;
 mod loopback;
+mod loss;
 mod membership;
 mod probe;
 mod relay;

@@ -94,12 +94,20 @@ pub enum Purpose {
 pub enum Notice {
     /// The sender's identity and capabilities.
     Hello(Hello),
-    /// The sender's healthy links: each peer and its measured round-trip time in microseconds.
+    /// The sender's healthy links: each peer and its measured round-trip time in microseconds,
+    /// which includes a penalty if the link has heavy loss.
     Links(Vec<(NodeId, u32)>),
     /// Digests of the sender's current world file.
     World(WorldDigests),
     /// The sender's wall clock, in Unix milliseconds.
     Clock(u64),
+    /// The counts from which both ends measure the link's packet loss.
+    Datagrams {
+        /// The number of datagrams that the sender has sent, counted from an arbitrary start.
+        sent: u64,
+        /// The share of the receiver's recent datagrams that were lost, in parts per million.
+        lost_ppm: u32,
+    },
     /// A notice from a newer node.
     Unknown(Unknown),
 }
@@ -176,6 +184,7 @@ impl Numbered for Notice {
             Self::Links(links) => pack(2, links, out),
             Self::World(world) => pack_record(3, world, out),
             Self::Clock(unix_ms) => pack(4, unix_ms, out),
+            Self::Datagrams { sent, lost_ppm } => pack(5, &(sent, lost_ppm), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -193,6 +202,10 @@ impl Numbered for Notice {
             }
             3 => Self::World(fields.record()?),
             4 => Self::Clock(fields.fields()?),
+            5 => {
+                let (sent, lost_ppm) = fields.fields()?;
+                Self::Datagrams { sent, lost_ppm }
+            }
             _ => return Ok(None),
         }))
     }

@@ -72,6 +72,7 @@ fn notices() -> Vec<(&'static str, Notice)> {
         ("links", Notice::Links(vec![(node("r1/edge/2"), 1_500), (node("r3/core/1"), 88_000)])),
         ("world", Notice::World(world())),
         ("clock", Notice::Clock(1_700_000_000_000)),
+        ("datagrams", Notice::Datagrams { sent: 300, lost_ppm: 10_000 }),
         ("unknown", Notice::Unknown(samples::unknown())),
     ]
 }
