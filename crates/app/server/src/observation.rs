@@ -106,6 +106,8 @@ fn links(node: &Node) -> Vec<Link> {
     let links = remote.map(|link| Link {
         to: link.peer.region,
         rtt_us: link.rtt.filter(|_| link.up).and_then(|rtt| rtt.as_micros().try_into().ok()),
+        loss: link.loss.filter(|_| link.up),
+        window_bytes: link.window_bytes.filter(|_| link.up),
         relayed_via: link.relayed_via.map(|via| via.region),
     });
     let mut links: Vec<_> = links.collect();

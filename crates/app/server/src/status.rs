@@ -66,6 +66,12 @@ struct Peer {
     /// The round-trip time, if there is a direct link.
     #[serde(skip_serializing_if = "Option::is_none")]
     rtt_ms: Option<f64>,
+    /// The fraction of this node's recent datagrams that the link lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    loss: Option<f64>,
+    /// The link's congestion window.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    window_bytes: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -150,9 +156,7 @@ impl Status {
 fn peers_up(world: &World, node: &Node) -> Vec<Peer> {
     let membership = node.mesh.membership().borrow().clone();
     let links = node.mesh.links();
-    let rtt = |id: &NodeId| {
-        links.iter().find(|link| link.peer == *id && link.up).and_then(|link| link.rtt)
-    };
+    let direct = |id: &NodeId| links.iter().find(|link| link.peer == *id && link.up);
     let features = |id: &NodeId| {
         let link = links.iter().find(|link| link.peer == *id);
         link.and_then(|link| link.features.as_ref()).map(ToString::to_string)
@@ -162,7 +166,9 @@ fn peers_up(world: &World, node: &Node) -> Vec<Peer> {
         node: world.name_of(id),
         draining: state.draining,
         features: features(id),
-        rtt_ms: rtt(id).map(|rtt| rtt.as_secs_f64() * 1000.0),
+        rtt_ms: direct(id).and_then(|link| link.rtt).map(|rtt| rtt.as_secs_f64() * 1000.0),
+        loss: direct(id).and_then(|link| link.loss),
+        window_bytes: direct(id).and_then(|link| link.window_bytes),
     });
     peers.collect()
 }

@@ -6,6 +6,7 @@ type Maybe = number | null | undefined;
 const grouped = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
 export const count = (value: Maybe) => (value == null ? NONE : grouped.format(value));
+export const percent = (share: Maybe) => (share == null ? NONE : `${count(share * 100)} %`);
 export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 export const sum = (values: Maybe[]) => values.reduce<number>((all, n) => all + (n ?? 0), 0);
 

@@ -208,13 +208,17 @@ impl<'a> View<'a> {
         let in_region = self.node_reports.responsive().filter(|(node, _)| node.region == from);
         let links =
             in_region.flat_map(|(_, observed)| &observed.links).filter(|link| link.to == to);
-        let best = links.min_by_key(|link| link.rank());
+        let links: Vec<_> = links.collect();
+        let best = links.iter().min_by_key(|link| link.rank());
+        let loss = links.iter().filter_map(|link| link.loss).reduce(f64::max);
         let rtt_us = best.and_then(|link| link.rtt_us);
         json!({
             "from": self.world.region_name(from),
             "to": self.world.region_name(to),
             "up": rtt_us.is_some(),
             "rtt_ms": rtt_us.map(|us| f64::from(us.div_ceil(100)) / 10.0),
+            "loss": loss.map(|loss| (loss * 1e4).round() / 1e4),
+            "window_bytes": links.iter().filter_map(|link| link.window_bytes).min(),
             "relayed_via": best.and_then(|link| Some(self.world.region_name(link.relayed_via?))),
             "cut": self.model.cuts.contains(&(from, to)),
         })

@@ -70,7 +70,8 @@ export function linkPairs({ links, regions }: Mesh): Link[] {
     const ends = [link.from, link.to].map(stateOf);
     if (link.from > link.to || ends.includes("empty")) return [];
     const reverse = links.find(({ from, to }) => from === link.to && to === link.from);
-    const worse = link.up && reverse && !reverse.up ? reverse : link;
+    const isReverseWorse = reverse && (!reverse.up || (reverse.loss ?? 0) > (link.loss ?? 0));
+    const worse = link.up && isReverseWorse ? reverse : link;
     const relayed_via = ends.some(isDown) ? null : worse.relayed_via;
     return [{ ...worse, from: link.from, to: link.to, relayed_via }];
   });

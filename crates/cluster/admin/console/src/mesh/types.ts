@@ -147,6 +147,8 @@ export interface Link {
   to: string;
   up: boolean;
   rtt_ms: number | null;
+  loss: number | null;
+  window_bytes: number | null;
   relayed_via: string | null;
   cut: boolean;
 }

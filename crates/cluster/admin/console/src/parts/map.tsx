@@ -1,6 +1,6 @@
 // A world map of regions and links. The Nodes view shows the same data as tables.
 
-import { duration, sum } from "../format.ts";
+import { duration, percent, sum } from "../format.ts";
 import { isDown, linkPairs, linkState, stateLabel, toneOf } from "../mesh/health.ts";
 import type { Link, Mesh } from "../mesh/types.ts";
 import { useSize } from "./basics.tsx";
@@ -77,7 +77,8 @@ function layOut(mesh: Mesh, width: number, height: number) {
 
 function caption(link: Link): string {
   const state = linkState(link) === "up" ? duration(link.rtt_ms) : linkState(link);
-  return link.relayed_via ? `${state} · via ${link.relayed_via}` : state;
+  const loss = (link.loss ?? 0) >= 0.001 && `${percent(link.loss)} loss`;
+  return [state, loss, link.relayed_via && `via ${link.relayed_via}`].filter(Boolean).join(" · ");
 }
 
 function Label({ position, text }: { position: Point; text: string }) {

@@ -1,6 +1,6 @@
 // Tables of all nodes and links.
 
-import { count, duration, formatTime, NONE } from "../format.ts";
+import { count, duration, formatTime, NONE, percent } from "../format.ts";
 import { linkPairs, linkState, nodeState } from "../mesh/health.ts";
 import type { Mesh } from "../mesh/types.ts";
 import { CommandButtons, forLink, forNode } from "../orders/offers.tsx";
@@ -41,6 +41,8 @@ export function Nodes({ mesh }: { mesh: Mesh }) {
             Between: (it) => `${it.from} and ${it.to}`,
             State: (it) => <Badge state={linkState(it)} />,
             "Round trip": (it) => duration(it.rtt_ms),
+            Loss: (it) => percent(it.loss),
+            Window: ({ window_bytes: it }) => (it ? `${count(Math.round(it / 1024))} KiB` : NONE),
             "Relayed via": (it) => it.relayed_via ?? NONE,
             Commands: (it) => <CommandButtons mesh={mesh} drafts={forLink(it)} />,
           }}
