@@ -86,6 +86,9 @@ fn the_latency_benchmark_covers_every_route_with_a_matching_control() {
     assert_eq!(summary("ack at the home", "network_ms"), [68.0, 68.0, 124.0]);
     assert_eq!(summary("first send", "n"), [9.0]);
     assert_eq!(summary("cold send", "n"), [9.0]);
+    assert_eq!(summary("direct message", "network_ms"), [68.0, 68.0, 124.0]);
+    assert_eq!(summary("first contact", "n"), [1.0; 3]);
+    assert_eq!(summary("above the control", "n"), summary("delivery", "n"));
     assert_eq!(summary("inbox", "items"), [6.0; 3]);
     assert_eq!(summary("history page", "items").iter().filter(|items| **items > 0.0).count(), 9);
     let page = std::fs::read_to_string(page).unwrap();

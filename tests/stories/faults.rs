@@ -206,6 +206,25 @@ async fn a_drained_region_hands_over_without_a_single_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_degraded_link_loses_no_message_and_its_loss_is_exported() {
+    let mesh = Mesh::for_load("three-regions");
+    let regions = mesh.regions();
+    let mut sender = start_sender(&mesh).await;
+    let degrade =
+        |loss| mesh.run_ok(&["region", "degrade", &regions[0], &regions[1], "--loss", loss]);
+    assert!(degrade("0.05").contains("5 % packet loss"));
+    let series = format!("hearth_mesh_loss_ratio{{to=\"{}\"}}", regions[1]);
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while http::series(&mesh.admin(&regions[0])).await[&series] == 0.0 {
+        sender.send_next().await;
+        assert!(Instant::now() < deadline, "no loss was measured");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(!degrade("0").contains("loss"));
+    sender.check().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn traffic_is_relayed_when_one_of_three_links_is_cut() {
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();

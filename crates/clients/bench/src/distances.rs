@@ -34,12 +34,31 @@ impl Distances {
     /// Returns the least network time of a message that `home` orders. A multi-region message
     /// cannot be shown in `to` before confirmations from a majority of the regions have arrived
     /// there. For an ack, `to` is the sender's region.
-    pub(super) fn floor(&self, [from, home, to]: [usize; 3], durability: Durability) -> f64 {
+    pub(super) fn floor(&self, route: [usize; 3], durability: Durability) -> f64 {
+        self.floor_with_replicas(self.0.len(), route, durability)
+    }
+
+    /// Returns the least floor over all homes, for two users in the last region. That region is only
+    /// their location, and the others are the zone.
+    pub(super) fn best_floor_of_last(&self, durability: Durability) -> f64 {
+        let last = self.0.len() - 1;
+        let floor = |home| self.floor_with_replicas(last, [last, home, last], durability);
+        (0..last).map(floor).fold(f64::INFINITY, f64::min)
+    }
+
+    /// Like [`Distances::floor`], if only the first `replicas` regions store the message.
+    fn floor_with_replicas(
+        &self,
+        replicas: usize,
+        route: [usize; 3],
+        durability: Durability,
+    ) -> f64 {
+        let [from, home, to] = route;
         let via = |region: usize| self.round_trip(home, region) + self.round_trip(region, to);
         let onward = match durability {
             Durability::Region => via(home),
             Durability::MultiRegion => {
-                let mut confirmations: Vec<_> = (0..self.0.len()).map(via).collect();
+                let mut confirmations: Vec<_> = (0..replicas).map(via).collect();
                 confirmations.sort_by(f64::total_cmp);
                 confirmations[confirmations.len() / 2]
             }
@@ -83,6 +102,17 @@ mod tests {
         let on_a_line = |a: i32| (0..5).map(|b: i32| f64::from((a - b).abs() * 20)).collect();
         let distances = Distances((0..5).map(on_a_line).collect());
         assert_eq!(distances.floor([0, 0, 1], Durability::MultiRegion), 30.0);
+    }
+
+    #[test]
+    fn the_best_home_of_two_neighbours_is_found_with_the_zones_regions_as_the_only_voters() {
+        let best = |place, durability| {
+            let regions = [1, 2, 3, place].map(RegionId);
+            Distances::of_world(&World::default_world(), &regions, true)
+                .best_floor_of_last(durability)
+        };
+        assert_eq!([1, 2, 3].map(|at| best(at, Durability::MultiRegion)), [68.0, 68.0, 124.0]);
+        assert_eq!(best(3, Durability::Region), 0.0);
     }
 
     #[test]

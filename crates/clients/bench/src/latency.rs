@@ -6,6 +6,7 @@
 //! the same load and noise.
 
 mod cold;
+mod neighbours;
 mod reads;
 
 use std::collections::BTreeMap;
@@ -63,6 +64,8 @@ const SUMMARY_COLUMNS: &[Column] = &[
     ("control_p50_ms", "control"),
     ("network_ms", "network"),
     ("p50_ms", "p50"),
+    ("p90_ms", "p90"),
+    ("p99_ms", "p99"),
     ("routes", "routes"),
     ("items", "items"),
     ("n", "n"),
@@ -86,6 +89,8 @@ struct Times {
     ack: Samples,
     /// Delivery times, indexed by the receiver's region.
     deliver: Vec<Samples>,
+    /// The time by which each delivery exceeded its control.
+    excess: Samples,
 }
 
 #[derive(Default)]
@@ -140,11 +145,13 @@ pub(super) async fn run(
     let (pace, traffic) = (Pace::Open { rate }, target.admins.traffic().await);
     let load = Load { name: "latency", flows: &workload.flows, pace, warm_up: WARM_UP, duration };
     let outcome = load.run(run, &mut sessions, |sample| {
-        let times = times.get_mut(&workload.routes[sample.flow]).expect("every route has an entry");
-        match sample.receiver {
-            Some(session) => times.deliver[workload.regions[session]].record(sample.latency),
-            None => times.ack.record(sample.latency),
-        }
+        let route = workload.routes[sample.flow];
+        let times = times.get_mut(&route).expect("every route has an entry");
+        let Some(session) = sample.receiver else { return times.ack.record(sample.latency) };
+        let to = workload.regions[session];
+        let floor_ms = before.floor([route.from, route.home, to], route.durability);
+        times.deliver[to].record(sample.latency);
+        times.excess.record(sample.latency.saturating_sub(Duration::from_secs_f64(floor_ms / 1e3)));
     });
     let outcome = outcome.await;
     let traffic = Traffic::per_message(target.admins.traffic().await, traffic, outcome.sent);
@@ -164,16 +171,40 @@ pub(super) async fn run(
     report.note(probe.note(&path));
     add_rows(report, target, &path, &times);
     add_summary(report, target, &path, &times);
+    add_excess(report, target, &times);
     add_plots(report, target, &times);
 
-    run.progress.step("reading inboxes and history");
     let strongest = workload.groups.iter().skip((first.durabilities().len() - 1) * regions);
     let groups: Vec<_> = strongest.take(regions).map(|(id, _)| *id).collect();
-    let rows = run.stop.run_until_cancelled(reads::measure(first, &groups, &path)).await;
+    // A longer run also measures more pairs of users.
+    let pairs = (duration.as_secs() / 5).clamp(1, 10) as usize;
+    measure_users(run, target, &groups, &path, pairs, report).await
+}
+
+/// Adds the rows for what users do apart from sending to a group.
+async fn measure_users(
+    run: &Run<'_>,
+    target: &Target,
+    groups: &[ConversationId],
+    path: &Path,
+    pairs: usize,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let tenant = target.tenant();
+    run.progress.step("reading inboxes and history");
+    let rows = run.stop.run_until_cancelled(reads::measure(tenant, groups, path)).await;
     for row in rows.transpose().context("a read failed")?.unwrap_or_default() {
-        if row["what"] == "inbox" && row["from"] == first.regions[0].name {
+        if row["what"] == "inbox" && row["from"] == tenant.regions[0].name {
             report.add_headline("inbox, p50 ms", &row, P50);
         }
+        report.add_summary(SUMMARY_COLUMNS, row);
+    }
+    // Only a local mesh has any number of new users.
+    let Some(local) = &target.local else { return Ok(()) };
+    run.progress.step("connecting new users and opening direct conversations");
+    let measured = Box::pin(neighbours::measure(tenant, &local.places, path, pairs));
+    let rows = run.stop.run_until_cancelled(measured).await;
+    for row in rows.transpose().context("a first contact failed")?.unwrap_or_default() {
         report.add_summary(SUMMARY_COLUMNS, row);
     }
     Ok(())
@@ -359,6 +390,30 @@ fn add_summary(report: &mut Report, target: &Target, path: &Path, times: &BTreeM
         if is_headline {
             report.add_headline(&format!("{what}, {durability}, p50 ms"), &row, P50);
         }
+        report.add_summary(SUMMARY_COLUMNS, row);
+    }
+}
+
+/// Adds the percentiles of the time above the control, over all routes. They show packet loss,
+/// which hardly changes a median.
+fn add_excess(report: &mut Report, target: &Target, times: &BTreeMap<Route, Times>) {
+    let mut merged = BTreeMap::<_, Samples>::new();
+    for (route, times) in times {
+        merged.entry((route.tenant, route.durability)).or_default().add(&times.excess);
+    }
+    for ((tenant, durability), excess) in merged {
+        let fence = target.tenants[tenant].fence();
+        let (p50, p90, p99) = (excess.p50(), excess.quantile(0.9), excess.p99());
+        if let (0, Some(((p50, p90), p99))) = (tenant, p50.zip(p90).zip(p99)) {
+            report.note(format!(
+                "Deliveries with {durability} durability exceeded their control by {p50:.0} ms at \
+                 p50, {p90:.0} ms at p90 and {p99:.0} ms at p99."
+            ));
+        }
+        let row = json!({
+            "what": "above the control", "fence": fence, "durability": durability,
+            "n": excess.len(), "p50_ms": p50, "p90_ms": p90, "p99_ms": p99,
+        });
         report.add_summary(SUMMARY_COLUMNS, row);
     }
 }

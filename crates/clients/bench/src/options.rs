@@ -183,6 +183,9 @@ pub(super) struct TemporaryMeshOptions {
     /// Simulate inter-region latency [default: true for latency and presence]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub(super) wan: Option<bool>,
+    /// Drop this fraction of the packets between regions, such as 0.01 for 1 %
+    #[arg(long, value_name = "FRACTION", value_parser = range_parser(0.0, 0.5))]
+    pub(super) loss: Option<f64>,
     /// Serve clients over TLS [default: false; both for idle and storm]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub(super) tls: Option<bool>,

@@ -99,6 +99,11 @@ impl Path {
             + self.sync
     }
 
+    /// Returns the part of a floor that is not between regions: the hops to an edge, and one sync.
+    pub(super) fn local_commit(&self) -> f64 {
+        self.floor([0; 3], Durability::Region)
+    }
+
     /// Returns the one-way time between two clients, directly from edge to edge.
     pub(super) fn direct(&self, from: usize, to: usize) -> f64 {
         (self.edge[from] + self.distances.round_trip(from, to) + self.edge[to]) / 2.0

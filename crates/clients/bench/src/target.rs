@@ -11,7 +11,8 @@ use anyhow::{Context as _, bail, ensure};
 use client::Trust;
 use control_api::access;
 use control_api::client::Control;
-use control_api::discovery::LocalMesh;
+use control_api::discovery::{LocalMesh, LocalRegion};
+use topology::world::ServeDecision;
 use topology::{Fence, World};
 
 pub(super) use self::team::TeamServer;
@@ -56,6 +57,15 @@ pub(super) struct Local {
     pub(super) dir: PathBuf,
     pub(super) pid: u32,
     pub(super) distances: Distances,
+    pub(super) places: Vec<Place>,
+}
+
+/// A region whose edges serve the first tenant, whether or not it is in the tenant's zone.
+pub(crate) struct Place {
+    pub(super) name: String,
+    pub(super) edge: String,
+    /// The least network time of a message between two users here, with the best possible home.
+    pub(super) best_floor_ms: f64,
 }
 
 /// A region of a tenant's zone.
@@ -180,12 +190,23 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
     let ids: Vec<_> =
         ids.collect::<Option<_>>().context("the world file lacks a running region")?;
     let distances = Distances::of_world(&world, &ids, mesh.wan);
+    let tenant = world.tenant(&names[0].parse()?).context("the world file lacks the tenant")?;
+    let place = |running: &LocalRegion| {
+        let region = world.region_by_name(&running.name)?.id;
+        let with_place = Distances::of_world(&world, &[&ids[..], &[region]].concat(), mesh.wan);
+        (world.edge_serves(region, tenant.zone) == ServeDecision::Yes).then(|| Place {
+            name: running.name.clone(),
+            edge: running.edge.clone(),
+            best_floor_ms: with_place.best_floor_of_last(tenant.durability),
+        })
+    };
+    let places = mesh.regions.iter().filter_map(place).collect();
     Ok(Target {
         world: world.name,
         description: "the local mesh, on the embedded store".into(),
         tenants,
         admins: AdminClient::new(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
-        local: Some(Local { dir: dir.to_owned(), pid: mesh.pid, distances }),
+        local: Some(Local { dir: dir.to_owned(), pid: mesh.pid, distances, places }),
         temporary: None,
     })
 }

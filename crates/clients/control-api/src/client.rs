@@ -106,7 +106,7 @@ impl Control {
         self.call(Method::POST, &format!("/v1/conversations/{id}/move/{region}")).await
     }
 
-    /// Cuts or heals the direct link between two regions.
+    /// Cuts, heals or degrades the direct link between two regions.
     ///
     /// # Errors
     /// Same as [`Control::change_region`].

@@ -12,7 +12,7 @@
 //! | `POST /v1/regions/{name}/failover?accept_loss=BOOL`, `/failback` | 200, [`FailoverStatus`], once its shards are served |
 //! | `POST /v1/sessions/end?tenant=&user=` | 200, [`EndedSessions`], summed over all running edges |
 //! | `POST /v1/conversations/{id}/move/{region}` | 200, [`MoveStatus`], once it is served there |
-//! | `POST /v1/links/{a}/{b}/cut`, `/heal` | 200, [`LinkStatus`] |
+//! | `POST /v1/links/{a}/{b}/cut`, `/heal`, `/degrade?loss=FRACTION` | 200, [`LinkStatus`] |
 //! | `POST /v1/compliance/{operation}?zone=` | 200, the reply of the compliance service |
 //! | `POST /v1/residency` | 200, a [`TenantResidency`] for each tenant |
 //! | `POST /v1/export` | 200, the log of a zone: see `ExportRequest` in the `server` crate |
@@ -140,7 +140,7 @@ pub struct ShardStatus {
     pub forks: usize,
 }
 
-/// A link after it was cut or healed.
+/// A link after it was cut, healed or degraded.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LinkStatus {
     /// The name of the region at one end.
@@ -149,6 +149,9 @@ pub struct LinkStatus {
     pub b: String,
     /// Whether direct traffic between the two regions is dropped.
     pub cut: bool,
+    /// The fraction of datagrams that are dropped at random.
+    #[serde(default)]
+    pub loss: f64,
     /// The quorum of every zone.
     #[serde(default)]
     pub quorums: Vec<ZoneQuorum>,

@@ -38,6 +38,18 @@ pub(crate) enum RegionCommand {
     /// it can become unavailable
     #[command(after_help = "Example:\n  hearth region drain eu-west")]
     Drain(RegionName),
+    /// Simulate packet loss between two regions of the local mesh
+    #[command(
+        after_help = "Examples:\n  hearth region degrade eu-west us-east --loss 0.05\n  hearth region \
+                      degrade eu-west us-east --loss 0"
+    )]
+    Degrade {
+        #[command(flatten)]
+        ends: LinkEnds,
+        /// Fraction of the packets to drop in each direction, from 0 to 1. 0 ends the loss
+        #[arg(long, value_name = "FRACTION", value_parser = fraction)]
+        loss: f64,
+    },
     /// Fail over a region's single-region conversations (durability `region`). If the region is
     /// down, print the possible data loss first. With --admin, use any core in the zone
     #[command(
@@ -158,6 +170,11 @@ fn node_name(text: &str) -> Result<String, &'static str> {
     is_valid.then(|| text.to_owned()).ok_or("expected REGION/ROLE/NAME, such as eu-west/core/2")
 }
 
+fn fraction(text: &str) -> Result<f64, &'static str> {
+    let value = text.parse().ok().filter(|value| (0.0..=1.0).contains(value));
+    value.ok_or("expected a fraction from 0 to 1, such as 0.01 for 1 %")
+}
+
 /// Runs `hearth region`.
 ///
 /// # Errors
@@ -169,6 +186,9 @@ pub(crate) async fn region(command: RegionCommand) -> anyhow::Result<()> {
         RegionCommand::Kill(named) => change(&named, "kill", "killed").await,
         RegionCommand::Restore(named) => change(&named, "restore", "restored").await,
         RegionCommand::Drain(named) => change(&named, "drain", "drained").await,
+        RegionCommand::Degrade { ends, loss } => {
+            change_link(&ends, &format!("degrade?loss={loss}")).await
+        }
         RegionCommand::Failover(args) => {
             let command = format!("failover?accept_loss={}", args.accept_loss);
             run_failover(&args.name, &command, &args.core, &args.common).await
@@ -207,21 +227,23 @@ pub(crate) async fn node(command: NodeCommand) -> anyhow::Result<()> {
 /// # Errors
 /// Fails if the local mesh is not running or rejects the command.
 pub(crate) async fn link(command: LinkCommand) -> anyhow::Result<()> {
-    let (ends, verb) = match command {
-        LinkCommand::Cut(ends) => (ends, "cut"),
-        LinkCommand::Heal(ends) => (ends, "heal"),
-    };
+    match command {
+        LinkCommand::Cut(ends) => change_link(&ends, "cut").await,
+        LinkCommand::Heal(ends) => change_link(&ends, "heal").await,
+    }
+}
+
+async fn change_link(ends: &LinkEnds, verb: &str) -> anyhow::Result<()> {
     let link =
         Control::open(&ends.common.data.path()?)?.change_link(&ends.a, &ends.b, verb).await?;
     if ends.common.json {
         out::json(&link)?;
     } else {
-        out::line(format_args!(
-            "{} - {}: {}",
-            link.a,
-            link.b,
-            if link.cut { "cut" } else { "connected" }
-        ))?;
+        let mut state = if link.cut { "cut" } else { "connected" }.to_owned();
+        if link.loss > 0.0 {
+            state += &format!(", {} % packet loss", (link.loss * 100.0) as f32);
+        }
+        out::line(format_args!("{} - {}: {state}", link.a, link.b))?;
         warnings(&link.quorums).iter().try_for_each(out::line)?;
     }
     Ok(())

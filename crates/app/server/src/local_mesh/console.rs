@@ -22,6 +22,8 @@ use crate::assembly::Node;
 use crate::{observation, pages};
 
 const WHOLE_REGIONS: &str = "`hearth up` drains only whole regions: specify a region";
+pub(super) const NO_SIMULATED_FAILURES: &str =
+    "a server with --url simulates no failures: rehearse them in a demo";
 
 impl LocalWorld {
     pub(super) fn console(
@@ -92,7 +94,7 @@ impl LocalWorld {
         };
         match command {
             AdminCommand::Kill(_) | AdminCommand::Cut(..) if self.resources.site.is_some() => {
-                bail!("a server with --url simulates no failures: rehearse them in a demo")
+                bail!(NO_SIMULATED_FAILURES)
             }
             AdminCommand::Kill(Target::Region(id)) => self.region_by_id(*id)?.kill().await?,
             AdminCommand::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,

@@ -7,7 +7,7 @@ use admin::command::{CommandRoutes, Problem};
 use admin::console::{CommandLine, Console, QuorumState};
 use admin::{AdminCommand, CommandHandler as _, ReloadOutcome, Target};
 use axum::body::Body;
-use axum::extract::{Path, Request, State};
+use axum::extract::{Path, Query, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
@@ -15,9 +15,11 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use control_api::{LinkStatus, RegionStatus, ZoneQuorum};
 use kms::KeyRecord;
-use wire::NodeId;
+use serde::Deserialize;
+use wire::{NodeId, RegionId};
 
 use super::LocalWorld;
+use super::console::NO_SIMULATED_FAILURES;
 use super::export::ExportRequest;
 use super::region::Region;
 use crate::backup_zone::BackupRequest;
@@ -38,6 +40,7 @@ pub(super) fn router(mesh: Arc<LocalWorld>, console: Arc<Console>, token: String
         .route("/v1/regions", get(regions))
         .route("/v1/regions/{region}/{verb}", post(change_region))
         .route("/v1/nodes/{region}/{role}/{name}/{verb}", post(change_node))
+        .route("/v1/links/{a}/{b}/degrade", post(degrade_link))
         .route("/v1/links/{a}/{b}/{verb}", post(change_link))
         .route("/v1/doctor", post(doctor))
         .route("/v1/reload", post(reload))
@@ -131,24 +134,56 @@ async fn change_link(
     State((mesh, console)): Shared,
     Path((a, b, verb)): Path<(String, String, String)>,
 ) -> Result<Json<LinkStatus>, Problem> {
-    let (first, second) =
-        (mesh.region(&a).map_err(not_found)?, mesh.region(&b).map_err(not_found)?);
+    let ends @ [first, second] = link_ends(&mesh, &a, &b)?;
+    let command = match verb.as_str() {
+        "cut" => AdminCommand::Cut(first, second),
+        "heal" => AdminCommand::Heal(first, second),
+        _ => {
+            return Err(Problem::conflict(format!(
+                "cannot {verb} a link; valid actions: cut, heal, degrade"
+            )));
+        }
+    };
+    CommandLine(Arc::clone(&console)).execute(&command).await.map_err(Problem::conflict)?;
+    Ok(Json(link_status(&mesh, &console, ends).await))
+}
+
+#[derive(Deserialize)]
+struct Degradation {
+    loss: f64,
+}
+
+async fn degrade_link(
+    State((mesh, console)): Shared,
+    Path((a, b)): Path<(String, String)>,
+    Query(Degradation { loss }): Query<Degradation>,
+) -> Result<Json<LinkStatus>, Problem> {
+    let ends @ [first, second] = link_ends(&mesh, &a, &b)?;
+    if mesh.resources.site.is_some() {
+        return Err(Problem::conflict(NO_SIMULATED_FAILURES));
+    }
+    if !(0.0..=1.0).contains(&loss) {
+        let message = "the loss must be a fraction from 0 to 1, such as 0.01 for 1 %";
+        return Err(Problem(StatusCode::BAD_REQUEST, message.into()));
+    }
+    mesh.resources.conditions.set_loss(first.0, second.0, loss);
+    Ok(Json(link_status(&mesh, &console, ends).await))
+}
+
+fn link_ends(mesh: &LocalWorld, a: &str, b: &str) -> Result<[RegionId; 2], Problem> {
+    let (first, second) = (mesh.region(a).map_err(not_found)?, mesh.region(b).map_err(not_found)?);
     if first.id == second.id {
         return Err(Problem::conflict(format!(
             "a link needs two different regions, but both are {a}"
         )));
     }
-    let command = match verb.as_str() {
-        "cut" => AdminCommand::Cut(first.id, second.id),
-        "heal" => AdminCommand::Heal(first.id, second.id),
-        _ => {
-            return Err(Problem::conflict(format!(
-                "cannot {verb} a link; valid actions: cut, heal"
-            )));
-        }
-    };
-    CommandLine(Arc::clone(&console)).execute(&command).await.map_err(Problem::conflict)?;
-    Ok(Json(LinkStatus { a, b, cut: verb == "cut", quorums: quorums(&console).await }))
+    Ok([first.id, second.id])
+}
+
+async fn link_status(mesh: &LocalWorld, console: &Console, ends: [RegionId; 2]) -> LinkStatus {
+    let link = mesh.resources.conditions.link(ends[0].0, ends[1].0);
+    let [a, b] = ends.map(|region| mesh.resources.world.region_name(region));
+    LinkStatus { a, b, cut: link.cut, loss: link.loss, quorums: quorums(console).await }
 }
 
 async fn doctor(State((mesh, _)): Shared) -> Result<Json<Vec<Check>>, Problem> {

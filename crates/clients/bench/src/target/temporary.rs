@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use anyhow::Context as _;
+use control_api::client::Control;
 use control_api::discovery::world_text;
 use tempfile::TempDir;
 use toml::Table;
@@ -66,8 +67,12 @@ impl TemporaryMesh {
         command.args(["up", "--json", "--supervised"]).args(&flags).arg("--data").arg(dir.path());
         command.env(control_api::discovery::WITNESS_DIR, dir.path());
         let (up, _ready) = Child::start(command).await.context("the mesh did not start")?;
-        let description =
+        let mut description =
             format!("a temporary mesh (`hearth up {}`) without rate limits", flags.join(" "));
+        if let Some(loss) = options.loss {
+            degrade_all_links(dir.path(), loss).await?;
+            description += &format!(", with {} % packet loss", (loss * 100.0) as f32);
+        }
         Ok(Self {
             _up: up,
             dir,
@@ -79,6 +84,17 @@ impl TemporaryMesh {
     pub(super) fn dir(&self) -> &Path {
         self.dir.path()
     }
+}
+
+async fn degrade_all_links(dir: &Path, loss: f64) -> anyhow::Result<()> {
+    let control = Control::open(dir)?;
+    let regions = control.regions().await?;
+    for (index, a) in regions.iter().enumerate() {
+        for b in &regions[index + 1..] {
+            control.change_link(&a.name, &b.name, &format!("degrade?loss={loss}")).await?;
+        }
+    }
+    Ok(())
 }
 
 fn tenant_name(fence: &str) -> String {

@@ -189,7 +189,11 @@ impl Tenant {
     }
 
     pub(crate) fn http(&self, user: usize, region: usize) -> Http {
-        http(&self.trust, self.login(user, region))
+        self.http_as(self.login(user, region))
+    }
+
+    pub(crate) fn http_as(&self, login: Login) -> Http {
+        http(&self.trust, login)
     }
 
     /// Creates the groups and waits until they appear in every member's inbox.
