@@ -190,7 +190,8 @@ impl StepDown {
     /// region.
     fn remote_draining(&self) -> Vec<NodeId> {
         let (me, membership) = (self.mesh.node(), self.mesh.membership().borrow().clone());
-        let is_remote = |node: &NodeId| node.region != me.region || self.world.regions.len() == 1;
+        let is_only_region = self.world.core_regions().count() == 1;
+        let is_remote = |node: &NodeId| node.region != me.region || is_only_region;
         let draining = membership.draining_flags().filter(|(node, is_draining)| {
             *is_draining && node.role == NodeRole::Core && *node != me && is_remote(node)
         });

@@ -38,6 +38,7 @@ mod mqtt;
 mod near;
 mod pages;
 mod people;
+mod points_of_presence;
 mod power_loss;
 mod presence;
 mod presence_privacy;

@@ -172,7 +172,10 @@ impl Founding {
         let regions = self.sections.get(&Kind::Region);
         let is_new = |region: &&Region| !regions.is_some_and(|it| it.contains_key(&region.name));
         let joining = world.regions.iter().find(|region| region.state == RegionState::Joining);
-        let sections = sections(world, joining.filter(is_new).map(|region| region.id));
+        let mut sections = sections(world, joining.filter(is_new).map(|region| region.id));
+        // A point of presence never stores anything, so it can be renamed or removed.
+        let has_cores = |name: &str| world.region_by_name(name).is_none_or(|it| it.cores > 0);
+        sections.entry(Kind::Region).or_default().retain(|name, _| has_cores(name));
         let revision = self.revision + u64::from(sections != self.sections);
         Self { mesh_id: self.mesh_id, revision, sections, erased: self.erased.clone() }
     }

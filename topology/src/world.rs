@@ -62,7 +62,7 @@ pub struct Region {
     pub lon: f64,
     /// Initial number of edges.
     pub edges: u16,
-    /// Initial number of cores.
+    /// Initial number of cores, or 0 for a point of presence.
     pub cores: u16,
     /// The regions that take over its multi-region conversations if it is lost, in order of
     /// preference. Unlisted regions follow, nearest first.
@@ -221,10 +221,11 @@ pub enum ServeDecision {
 }
 
 /// The name and TOML text of each built-in world.
-pub const SHIPPED: [(&str, &str); 3] = [
+pub const SHIPPED: [(&str, &str); 4] = [
     ("three-regions", include_str!("../worlds/three-regions.toml")),
     ("six-regions", include_str!("../worlds/six-regions.toml")),
     ("one-region", include_str!("../worlds/one-region.toml")),
+    ("worldwide", include_str!("../worlds/worldwide.toml")),
 ];
 
 impl World {
@@ -238,6 +239,23 @@ impl World {
     #[must_use]
     pub fn region_by_name(&self, name: &str) -> Option<&Region> {
         self.regions.iter().find(|region| region.name == name)
+    }
+
+    /// Returns the regions that have cores and a store, which are all but the points of presence.
+    pub fn core_regions(&self) -> impl Iterator<Item = &Region> + Clone {
+        self.regions.iter().filter(|region| !region.is_point_of_presence())
+    }
+
+    /// Returns whether the region exists and has edges only.
+    #[must_use]
+    pub fn is_point_of_presence(&self, id: RegionId) -> bool {
+        self.region(id).is_some_and(Region::is_point_of_presence)
+    }
+
+    /// Returns whether a region that stores data is excluded from the zone.
+    #[must_use]
+    pub fn is_pinned(&self, zone: &Zone) -> bool {
+        self.core_regions().any(|region| !zone.regions.contains(&region.id))
     }
 
     /// Returns the name of a region, or `r<id>` if the region is unknown.
@@ -327,6 +345,12 @@ impl World {
 }
 
 impl Region {
+    /// Returns whether the region has edges only. It is then in no zone and stores nothing.
+    #[must_use]
+    pub fn is_point_of_presence(&self) -> bool {
+        self.cores == 0
+    }
+
     /// Returns the region's initial nodes: cores `1..`, then edges `1..`.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         let named = |region: RegionId, role: NodeRole, count: u16| {

@@ -60,6 +60,7 @@ struct Names {
     regions: BTreeMap<String, RegionId>,
     /// For each region, the regions with which it shares a zone.
     neighbours: BTreeMap<String, Vec<String>>,
+    points_of_presence: BTreeSet<String>,
     /// Zones whose regions all exist.
     complete_zones: BTreeSet<String>,
 }
@@ -90,7 +91,10 @@ impl Names {
                 complete_zones.insert(name.value.clone());
             }
         }
-        Self { regions, neighbours, complete_zones }
+        let without_cores = raw_regions.iter().filter(|raw| raw.cores == 0);
+        let points_of_presence =
+            without_cores.filter_map(|raw| raw.name.as_deref().cloned()).collect();
+        Self { regions, neighbours, points_of_presence, complete_zones }
     }
 
     fn region(&self, name: &Text, errors: &Diagnostics) -> Option<RegionId> {
@@ -153,7 +157,15 @@ fn zone(raw: Located<sections::Zone>, names: &Names, errors: &Diagnostics) -> Zo
         let problem = format!("zone \"{name}\" has no regions");
         errors.add(line, problem, "list at least one in `regions`");
     }
-    let regions = names.regions(&raw.regions.unwrap_or_default(), errors);
+    let listed = raw.regions.unwrap_or_default();
+    for region in listed.iter().filter(|it| names.points_of_presence.contains(&it.value)) {
+        let problem = format!(
+            "\"{}\" is a point of presence (cores = 0), so it cannot be in zone \"{name}\"",
+            region.value
+        );
+        errors.add(region.line, problem, "remove it from `regions`, or give it cores");
+    }
+    let regions = names.regions(&listed, errors);
     let founding = raw.founding_regions.unwrap_or_default();
     for region in &founding {
         if names.regions.get(&region.value).is_some_and(|id| !regions.contains(id)) {

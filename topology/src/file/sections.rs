@@ -42,8 +42,9 @@ section! {
         lat: Option<f64> = required("53.35") in -90..=90,
         /// Longitude in degrees east.
         lon: Option<f64> = required("-6.26") in -180..=180,
-        /// Initial number of core nodes.
-        cores: u16 = default("2") in 1..=64,
+        /// Initial number of core nodes. With 0, the region is a point of presence: it has edges
+        /// only, stores nothing, and is in no zone.
+        cores: u16 = default("2") in 0..=64,
         /// Initial number of edge nodes.
         edges: u16 = default("1") in 1..=64,
         /// Regions that take over its multi-region conversations if it fails, in order of

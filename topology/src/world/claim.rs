@@ -14,15 +14,15 @@ use super::{Region, Tenant, TenantLimits, Transit, World, Zone};
 
 impl World {
     /// Returns the digests that nodes compare. They do not depend on any order in the file, the
-    /// public keys of identity providers, edit windows, link delays and loss rates, or log
-    /// retention.
+    /// public keys of identity providers, edit windows, link delays and loss rates, log
+    /// retention, or points of presence.
     #[must_use]
     pub fn digests(&self) -> WorldDigests {
         let mut founding: Vec<(ZoneId, u64)> =
             self.zones.iter().map(|zone| (zone.id, digest(&zone.founding_line()))).collect();
         founding.sort_unstable();
         let mut records: Vec<Vec<u8>> = self.zones.iter().map(zone_record).collect();
-        records.extend(self.regions.iter().chain(&self.retired).map(region_record));
+        records.extend(self.core_regions().chain(&self.retired).map(region_record));
         records.push(encode(&("tenants", self.tenants.cached_digest(tenants_digest))));
         records.sort_unstable();
         WorldDigests { digest: digest(&records), founding, mesh_id: None }

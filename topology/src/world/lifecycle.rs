@@ -123,6 +123,10 @@ impl World {
                 format!("the `state` of region \"{name}\" cannot be {state}, because {reason}");
             Err(ChangeRefused { problem, hint })
         };
+        if region.is_point_of_presence() {
+            let hint = "remove `state`, and simply add or delete its [[region]]";
+            return refuse("it is a point of presence".to_owned(), hint);
+        }
         let other = self.regions.iter().find(|it| it.id != id && it.state != RegionState::Active);
         if let Some(other) = other.filter(|_| region.state != RegionState::Retired) {
             let reason = format!("\"{}\" is {}", other.name, other.state.name());

@@ -14,6 +14,9 @@ pub enum NodeNameError {
     /// The region does not exist.
     #[error("the world has no region \"{region}\"; it has: {known}")]
     Region { region: String, known: String },
+    /// The region has edges only.
+    #[error("{0} is a point of presence (cores = 0), which has only edges")]
+    PointOfPresence(String),
 }
 
 impl World {
@@ -21,7 +24,7 @@ impl World {
     /// nodes.
     ///
     /// # Errors
-    /// Fails if the text is malformed or the region is not in the world.
+    /// Fails if the text is malformed, or the world cannot have such a node.
     pub fn parse_node_name(&self, text: &str) -> Result<NodeId, NodeNameError> {
         self.parse_node_pattern(text)?.node().ok_or_else(|| NodeNameError::Form(text.to_owned()))
     }
@@ -29,7 +32,7 @@ impl World {
     /// Like [`World::parse_node_name`], but also accepts a wildcard such as `eu-west/edge/*`.
     ///
     /// # Errors
-    /// Fails if the text is malformed or the region is not in the world.
+    /// Fails if the text is malformed, or the world cannot have such a node.
     pub fn parse_node_pattern(&self, text: &str) -> Result<NodePattern, NodeNameError> {
         let malformed = || NodeNameError::Form(text.to_owned());
         let (name, rest) = text.split_once('/').ok_or_else(malformed)?;
@@ -37,7 +40,12 @@ impl World {
             let known: Vec<_> = self.regions.iter().map(|region| region.name.as_str()).collect();
             return Err(NodeNameError::Region { region: name.to_owned(), known: known.join(", ") });
         };
-        format!("r{}/{rest}", region.id.0).parse().map_err(|_| malformed())
+        let pattern: NodePattern =
+            format!("r{}/{rest}", region.id.0).parse().map_err(|_| malformed())?;
+        if region.is_point_of_presence() && !rest.starts_with("edge/") {
+            return Err(NodeNameError::PointOfPresence(name.to_owned()));
+        }
+        Ok(pattern)
     }
 
     /// Returns the human-readable name of a node, such as `eu-west/core/1`.

@@ -176,3 +176,38 @@ fn a_new_group_needs_a_home_and_durability_that_its_zone_offers() {
     assert_eq!(world.default_home(&demo_eu, us), Some(eu));
     assert_eq!(world.default_home(&tenant("nobody"), us), None);
 }
+
+#[test]
+fn points_of_presence_change_no_digest_record_or_placement() {
+    use crate::placement::{LiveNodes, Owners};
+
+    let (three, worldwide) = (World::default_world(), World::shipped("worldwide").unwrap());
+    assert_eq!(worldwide.regions.iter().filter(|it| it.is_point_of_presence()).count(), 6);
+    assert_eq!(three.digests(), worldwide.digests());
+    assert_eq!((&three.zones, &three.tenants), (&worldwide.zones, &worldwide.tenants));
+    let owners = |world: &World| Owners::compute(world, &LiveNodes::new(world.nodes()));
+    assert_eq!(owners(&three), owners(&worldwide));
+    let record = crate::Founding::new(crate::MeshId(1), &worldwide);
+    assert_eq!(record, crate::Founding::new(crate::MeshId(1), &three));
+    assert_eq!((record.check(&three), record.check(&worldwide)), (Ok(()), Ok(())));
+    let pinned: Vec<_> = worldwide.zones.iter().map(|zone| worldwide.is_pinned(zone)).collect();
+    assert_eq!(pinned, [false, true]);
+}
+
+#[test]
+fn a_point_of_presence_has_only_edges_and_no_role_in_any_zone() {
+    let world = World::shipped("worldwide").unwrap();
+    assert!(world.parse_node_pattern("sao-paulo/edge/*").is_ok());
+    for name in ["sao-paulo/core/1", "sao-paulo/worker/1"] {
+        let refused = NodeNameError::PointOfPresence("sao-paulo".to_owned());
+        assert_eq!(world.parse_node_name(name), Err(refused));
+    }
+    for (from, to, problem) in [
+        ("cores = 0", "cores = 0\nstate = 'joining'", "because it is a point of presence"),
+        ("cores = 0", "cores = 0\nsuccessors = ['us-east']", "shares no zone with its successor"),
+        ("name = \"demo\"", "name = 'demo'\nhome = 'sao-paulo'", "is not in zone"),
+    ] {
+        let errors = World::parse(&SHIPPED[3].1.replacen(from, to, 1)).unwrap_err().to_string();
+        assert!(errors.contains(problem), "{errors}");
+    }
+}

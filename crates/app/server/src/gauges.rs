@@ -120,7 +120,7 @@ pub(crate) fn set_stalls(world: &World, nodes: &[Node]) {
         let Component::Core(core) = &node.component else { continue };
         homes.extend(stalled_shards(&core.status()).map(|(shard, _)| world.serving_home(&shard)));
     }
-    for region in &world.regions {
+    for region in world.core_regions() {
         let stalled = homes.iter().filter(|home| **home == region.id).count();
         metrics::gauge!("hearth_shards_stalled", "home" => region.name.clone()).set(stalled as f64);
     }

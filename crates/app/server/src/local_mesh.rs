@@ -78,7 +78,7 @@ const SERVING_WAIT: Duration = Duration::from_secs(60);
 )]
 pub struct Options {
     /// World file that defines the regions, zones and tenants, or a built-in world: three-regions,
-    /// six-regions or one-region [default: the world last used with this data directory, otherwise
+    /// six-regions, one-region or worldwide [default: the world last used with this data directory, otherwise
     /// three-regions, or with --url one region and the tenant team]
     #[arg(long, value_name = "FILE")]
     world: Option<PathBuf>,

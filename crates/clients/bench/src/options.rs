@@ -176,8 +176,8 @@ pub(super) struct Deployment {
 
 #[derive(clap::Args, Debug, Default, PartialEq)]
 pub(super) struct TemporaryMeshOptions {
-    /// World file, or a built-in world: three-regions, six-regions or one-region. Rate limits are
-    /// disabled
+    /// World file, or a built-in world: three-regions, six-regions, one-region or worldwide. Rate
+    /// limits are disabled
     #[arg(long, value_name = "FILE")]
     pub(super) world: Option<PathBuf>,
     /// Simulate inter-region latency [default: true for latency and presence]

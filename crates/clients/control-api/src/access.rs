@@ -11,6 +11,8 @@ use client::http::Plain;
 use client::{Endpoints, TokenError, Tokens, Trust};
 use http::Method;
 use tasks::clock;
+use topology::World;
+use topology::world::Transit;
 use wire::{DeviceId, TenantId, UserId};
 
 use crate::discovery::{FindError, LocalMesh, URL_FILE};
@@ -87,11 +89,22 @@ impl Access {
         &self.regions
     }
 
+    /// Returns whether the edges of a region serve the tenant, as part of its zone or in transit.
+    #[must_use]
+    pub fn is_served_in(&self, region: &str) -> bool {
+        let allows_transit = || {
+            let text = std::fs::read_to_string(self.dir.join("world.toml")).ok()?;
+            Some(World::parse(&text).ok()?.zone_of(&self.tenant)?.transit == Transit::Allow)
+        };
+        self.regions.iter().any(|it| it == region) || allows_transit() == Some(true)
+    }
+
     /// Returns all edges in order of preference: those of region `first`, then those of the zone's
     /// other regions (in file order, starting after `first`), then the rest. The discovery file is
     /// read on every lookup, because a restarted mesh may listen on other ports.
     pub fn edges_from(&self, first: &str) -> Arc<dyn Endpoints> {
-        let (dir, zone_regions) = (self.dir.clone(), self.regions.clone());
+        let (dir, mut zone_regions) = (self.dir.clone(), self.regions.clone());
+        zone_regions.extend(self.is_served_in(first).then(|| first.to_owned()));
         Arc::new(EdgesFrom { dir, zone_regions, first: first.to_owned() })
     }
 
@@ -134,6 +147,7 @@ impl Access {
 /// See [`Access::edges_from`].
 struct EdgesFrom {
     dir: PathBuf,
+    /// The regions of the tenant's zone, and `first` if it serves the tenant in transit.
     zone_regions: Vec<String>,
     first: String,
 }

@@ -116,7 +116,7 @@ async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
         None => access.regions().first().cloned().unwrap_or_default(),
     };
     let mut model = Model::new(options.user.clone(), access.tenant().clone(), offset);
-    if !access.regions().contains(&region) {
+    if !access.is_served_in(&region) {
         let (tenant, regions) = (access.tenant(), access.regions().join(", "));
         model.show_status(format!(
             "{region} is not allowed to serve tenant {tenant}; allowed regions: {regions}"

@@ -68,13 +68,9 @@ impl Config {
     /// Returns the patterns of the hosts that may receive a zone's data.
     #[must_use]
     pub fn hosts(&self, world: &World, zone: &Zone) -> Vec<String> {
-        let default = || if is_pinned(world, zone) { Vec::new() } else { vec!["*".to_owned()] };
+        let default = || if world.is_pinned(zone) { Vec::new() } else { vec!["*".to_owned()] };
         self.zones.get(&zone.name).cloned().unwrap_or_else(default)
     }
-}
-
-fn is_pinned(world: &World, zone: &Zone) -> bool {
-    world.regions.iter().any(|region| !zone.regions.contains(&region.id))
 }
 
 /// The hosts that may receive one zone's data. The default allows none.
@@ -157,7 +153,7 @@ impl Egress {
         let hosts = |zone: &Zone| ZoneHosts {
             name: zone.name.clone(),
             patterns: config.hosts(world, zone),
-            allows_loopback: config.is_local_mesh && is_pinned(world, zone),
+            allows_loopback: config.is_local_mesh && world.is_pinned(zone),
         };
         let zones = world.zones.iter().map(|zone| (zone.id, hosts(zone))).collect();
         let mut authorities = Vec::new();

@@ -69,7 +69,7 @@ fn level(settings: ConversationSettings, now_ms: u64) -> Notify {
 /// Returns a zone's default preview level. Providers may store pushes anywhere, so a pinned zone
 /// shows no content unless its operator allows more.
 pub(crate) fn default_preview(world: &World, zone: &Zone) -> PushPreview {
-    let is_pinned = zone.transit == Transit::Deny || zone.regions.len() < world.regions.len();
+    let is_pinned = zone.transit == Transit::Deny || world.is_pinned(zone);
     if is_pinned { PushPreview::None } else { PushPreview::Full }
 }
 

@@ -103,10 +103,14 @@ fn summary(world: &World) -> String {
         } else {
             format!(", successors {successors}")
         };
+        let cores = if region.is_point_of_presence() {
+            "point of presence".to_owned()
+        } else {
+            out::pluralize(region.cores, "core")
+        };
         print_line(format!(
-            "    {}: {}, {}{after}",
+            "    {}: {cores}, {}{after}",
             region.name,
-            out::pluralize(region.cores, "core"),
             out::pluralize(region.edges, "edge")
         ));
     }

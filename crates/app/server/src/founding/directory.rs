@@ -75,7 +75,7 @@ pub(crate) fn save(dir: &Path, world: &World, record: &Founding) -> anyhow::Resu
     // Regions with the same zones have the same copy, which is slow to build for many tenants.
     let all_zones: Vec<_> = world.zones.iter().map(|zone| zone.id).collect();
     let mut copies = BTreeMap::from([(all_zones, whole)]);
-    for region in &world.regions {
+    for region in world.core_regions() {
         let zones = world.zones_of(region.id).map(|zone| zone.id).collect();
         let copy =
             copies.entry(zones).or_insert_with(|| encode(&record.for_region(world, region.id)));

@@ -391,7 +391,7 @@ fn check_empty(dir: &Path, world: &World, marker: &str) -> anyhow::Result<()> {
             continue;
         }
         // The ledger of a misspelled region would be ignored, and its erasures undone.
-        let is_region = world.regions.iter().any(|region| region.name == name);
+        let is_region = world.core_regions().any(|region| region.name == name);
         let is_allowed = |entry: &str| entry == "lost+found" || (is_region && entry == "ledger");
         let found = match names(&dir.join(&name)) {
             Ok(inner) => inner.iter().find(|it| !is_allowed(it)).map(|it| format!("{name}/{it}")),

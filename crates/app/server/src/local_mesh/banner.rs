@@ -97,7 +97,7 @@ fn overview(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::
             info.edge,
             info.mqtt,
             info.admin,
-            info.zones.join(" "),
+            if info.zones.is_empty() { "-".to_owned() } else { info.zones.join(" ") },
             counts.0,
             counts.1
         ))?;
@@ -140,7 +140,7 @@ fn commands(local: &LocalMesh, dir: &Path) -> io::Result<()> {
          \x20   {hearth} chat{data} --user bob --region {far} @ann"
     ))?;
     // With a single region, no other region could take over.
-    if near != far {
+    if local.regions.iter().filter(|region| !region.zones.is_empty()).count() > 1 {
         out::line(format_args!(
             "    {hearth} region kill {near}{data}    # simulate an outage and keep chatting, then:\n\
              \x20   {hearth} region restore {near}{data}"

@@ -3,7 +3,7 @@
 //!
 //! | path in `DATA` | contents |
 //! |---|---|
-//! | `REGION/` | the data stored in that region, and none from other regions |
+//! | `REGION/` | the data stored in that region, and none from other regions; a point of presence has no directory |
 //! | `keys/` | the token keys, the mesh CA, the ACME state and the KMS keys of encrypted zones; no user data |
 //! | `app/` | a demo's application key |
 //! | `kms.toml` | optional: other KMS keys for encrypted zones |

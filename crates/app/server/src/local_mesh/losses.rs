@@ -120,7 +120,7 @@ async fn check_backups(
     let checks = world.zones.iter().map(|zone| find_rollbacks(resources, zone, losses));
     let found: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
     let all = || found.iter().flat_map(|(access, all)| all.iter().map(|it| (access.zone.id, it)));
-    let regions: Vec<_> = world.regions.iter().map(|it| it.name.clone()).collect();
+    let regions: Vec<_> = world.core_regions().map(|it| it.name.clone()).collect();
     let is_undetected = all().any(|(zone, _)| !unsettled.contains(&zone));
     let may_start = if is_undetected {
         regions.iter().all(|region| accepted.contains(region))

@@ -93,7 +93,9 @@ impl Region {
             inner.state = RegionState::Killed;
             std::mem::take(&mut inner.nodes)
         };
-        self.resources.store.kill(self.id);
+        if self.has_replica() {
+            self.resources.store.kill(self.id);
+        }
         blocking(move || {
             for_each_in_parallel(nodes, RunningNode::kill);
             Ok(())
@@ -113,6 +115,7 @@ impl Region {
             RegionState::Up | RegionState::Draining => {
                 bail!("region {} is {state}; nothing to restore", self.info.name)
             }
+            RegionState::Killed if !self.has_replica() => {}
             RegionState::Killed => {
                 self.resources
                     .store
@@ -261,6 +264,11 @@ impl Region {
         let node = blocking(move || RunningNode::start(&resources, id)).await?;
         self.inner().nodes.push(node);
         Ok(())
+    }
+
+    /// Returns `false` for a point of presence, which has no directory either.
+    pub(super) fn has_replica(&self) -> bool {
+        !self.resources.world.is_point_of_presence(self.id)
     }
 
     /// Returns whether the region is up and has a running core.

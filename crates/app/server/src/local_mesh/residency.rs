@@ -11,7 +11,7 @@ impl LocalWorld {
     pub(super) async fn residency(&self) -> anyhow::Result<Vec<TenantResidency>> {
         let resources = &self.resources;
         let mut report = Report::new(&resources.world, &resources.services);
-        for region in &self.regions {
+        for region in self.regions.iter().filter(|region| region.has_replica()) {
             let name = &region.info.name;
             let mut zones: Vec<_> = resources.world.zones.iter().collect();
             zones.retain(|zone| !zone.regions.contains(&region.id));

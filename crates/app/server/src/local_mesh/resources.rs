@@ -207,7 +207,7 @@ impl Resources {
     /// Fails if a key is wrong or missing.
     pub(super) async fn unlock(&mut self) -> anyhow::Result<()> {
         let (world, store) = (&self.world, &self.store);
-        for region in &world.regions {
+        for region in world.core_regions() {
             let unlocked = kms::unlock(store.store(region.id), world, region.id, &self.kms).await?;
             self.unlocked.insert(region.id, unlocked);
         }
@@ -216,7 +216,7 @@ impl Resources {
 
     /// Returns the store as the nodes of a region use it.
     pub(super) fn region_store(&self, region: RegionId) -> Arc<dyn Store> {
-        self.unlocked.get(&region).expect("every region was unlocked at startup").clone()
+        self.unlocked.get(&region).expect("every region with cores was unlocked at startup").clone()
     }
 
     /// Returns the services of a core. Their files are stored in the directory of its region.
@@ -317,7 +317,7 @@ fn for_each_pair(world: &World, mut f: impl FnMut(RegionId, RegionId, Duration, 
 }
 
 pub(super) fn store_options(dir: &Path, world: &World) -> EmbeddedOptions {
-    let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
+    let regions = world.core_regions().map(|region| (region.id, region.name.clone())).collect();
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     EmbeddedOptions::new(dir, regions, zones)
 }

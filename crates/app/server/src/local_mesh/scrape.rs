@@ -57,7 +57,7 @@ impl LocalWorld {
         let (world, store) = (&self.resources.world, &self.resources.store);
         replica::export_metrics(store, world, scraped);
         let replicas = replica::reports(store, world);
-        for region in &world.regions {
+        for region in world.core_regions() {
             metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => region.name.clone())
                 .set(u8::from(replica::is_open(store, region.id)));
             drop(gauges::store_clock_skew(region.name.clone()));
