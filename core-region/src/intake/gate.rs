@@ -33,9 +33,9 @@ pub(crate) fn may_own(world: &World, shard: &ShardId, node: &NodeId) -> bool {
 }
 
 /// Returns whether this node may forward a shard's feed to the peer: from the owner to a relaying
-/// core, or from that core to the edges of its region. The peer's region must be allowed to store
-/// the zone's frames or to carry them in transit, which is sufficient because a relay stores
-/// nothing.
+/// core, or from that core to the edges of its region or of a point of presence. The peer's region
+/// must be allowed to store the zone's frames or to carry them in transit, which is sufficient
+/// because a relay stores nothing.
 #[must_use]
 pub(crate) fn may_feed(
     world: &World,
@@ -47,7 +47,8 @@ pub(crate) fn may_feed(
     let is_next_hop = if local == owner {
         peer.role == NodeRole::Core
     } else {
-        peer.role == NodeRole::Edge && peer.region == local.region
+        peer.role == NodeRole::Edge
+            && (peer.region == local.region || world.is_point_of_presence(peer.region))
     };
     is_next_hop && world.edge_serves(peer.region, shard.zone) == ServeDecision::Yes
 }
@@ -576,6 +577,14 @@ mod tests {
             let is_allowed = may_feed(&world(), &shard, &owner, &local, &peer);
             assert_eq!(is_allowed, allowed, "from {local} to {peer} and zone {zone}");
         }
+    }
+
+    #[test]
+    fn a_relay_feeds_a_point_of_presence_only_if_the_zone_allows_transit() {
+        let world = World::shipped("worldwide").unwrap();
+        let (owner, local, peer) = (node("r1/core/1"), node("r1/core/2"), node("r9/edge/1"));
+        let allowed = [1, 2].map(|zone| may_feed(&world, &shard(zone), &owner, &local, &peer));
+        assert_eq!(allowed, [true, false]);
     }
 
     #[test]

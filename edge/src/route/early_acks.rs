@@ -2,8 +2,8 @@
 //! docs/internals/design-rules.md).
 //!
 //! The owner sends a provisional ack when it has ordered a message. The edge releases it once the
-//! shard's voter in this region reports the frame as committed. The owner's reply follows in any
-//! case, so a failure here costs only time.
+//! shard's voter in its feed region reports the frame as committed. The owner's reply follows in
+//! any case, so a failure here costs only time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,20 @@ use wire::{NodeId, Position};
 
 use super::feed::Feed;
 use super::link::Link;
+use crate::env::Env;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 
 /// Runs as long as the stream to this owner. It connects at the first provisional ack.
 pub(super) async fn run<F: Feed>(
-    mesh: &Mesh,
+    env: &Env,
     link: &Link<F>,
     owner: &NodeId,
     mut views: watch::Receiver<Arc<OwnerView>>,
 ) {
+    let Env { world, mesh, .. } = env;
     // The feed relay runs on the core that votes.
-    let find = |view: &OwnerView| view.feed_relay(&link.shard, owner, mesh.node(), true);
+    let find = |view: &OwnerView| view.feed_relay(world, &link.shard, owner, mesh.node(), true);
     let mut backoff = BACKOFF;
     loop {
         link.voter_wakeup.notified().await;

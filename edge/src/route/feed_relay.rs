@@ -1,6 +1,7 @@
 //! The stream to a shard's feed relay. When the owner is in another region, a core in this region
 //! receives each change once and relays it to the local edges. If the shard commits by votes, that
-//! core also has each message one round trip before the owner could send it.
+//! core also has each message one round trip before the owner could send it. A point of presence
+//! has no core, and uses a relay in another region only for that reason.
 //!
 //! [`RelayWatches`] decides what is watched there. When the relay fails, drains or is replaced, the
 //! edge falls back to the owner and then connects to the next relay.
@@ -34,13 +35,14 @@ pub(super) async fn run<F: Feed>(
     owner: &NodeId,
     mut views: watch::Receiver<Arc<OwnerView>>,
 ) {
-    let (mesh, shard) = (&route.env.mesh, &link.shard);
+    let (world, mesh, shard) = (&route.env.world, &route.env.mesh, &link.shard);
+    let region = world.feed_region(shard, owner.region, mesh.node().region);
     let saves_time = shard.durability == Durability::MultiRegion
-        && route.env.world.zone(shard.zone).is_some_and(|zone| {
-            zone.fence == Fence::Votes && zone.regions.contains(&mesh.node().region)
-        })
+        && world
+            .zone(shard.zone)
+            .is_some_and(|zone| zone.fence == Fence::Votes && zone.regions.contains(&region))
         && mesh.min_rtt(owner).is_some_and(|rtt| rtt >= DISTANT_RTT);
-    let find = |view: &OwnerView| view.feed_relay(shard, owner, mesh.node(), saves_time);
+    let find = |view: &OwnerView| view.feed_relay(world, shard, owner, mesh.node(), saves_time);
     let mut backoff = BACKOFF;
     loop {
         let relay = find(&views.borrow_and_update());

@@ -225,7 +225,7 @@ async fn serve<F: Feed>(
         () = write(route, link, sender) => StreamOutcome::Broken,
         ended = read(route, link, receiver, &link.has_responded, handle) => ended,
         () = feed_relay::run(route, link, owner, placement.clone()) => StreamOutcome::Broken,
-        () = early_acks::run(&route.env.mesh, link, owner, placement.clone()) => StreamOutcome::Broken,
+        () = early_acks::run(&route.env, link, owner, placement.clone()) => StreamOutcome::Broken,
         // The failure detector may be wrong. A live owner will accept the next stream.
         () = connect::wait_for_death(placement, owner) => StreamOutcome::Broken,
         () = expire(link) => StreamOutcome::Broken,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use wire::RegionId;
+use wire::{Durability, RegionId, ShardId};
 
-use super::{Link, Region, World};
+use super::{Fence, Link, Region, World, Zone};
 
 /// Mean radius of the Earth in kilometres.
 const EARTH_KM: f64 = 6371.0;
@@ -12,6 +12,8 @@ const EARTH_KM: f64 = 6371.0;
 const FIBRE_KM_PER_MS: f64 = 200.0;
 /// Typical measured ratio of cable length to great-circle distance.
 const DETOUR: f64 = 1.5;
+/// A relay must save this much for messages, because other events take the longer path for nothing.
+const RELAY_GAIN_MIN: Duration = Duration::from_millis(15);
 
 impl World {
     /// Returns the one-way delay between two regions, as configured or else as estimated from their
@@ -35,6 +37,30 @@ impl World {
             self.delay_ms(from, *a).total_cmp(&self.delay_ms(from, *b)).then(a.cmp(b))
         });
         sorted
+    }
+
+    /// Returns the region whose core may relay a shard's feed and commits to the edges of `edge`.
+    /// That is the edge's own region, unless it is a point of presence.
+    ///
+    /// With a majority of two, a voter knows that a message is committed as soon as it arrives. A
+    /// point of presence uses the voter through which messages arrive first. If that gains little,
+    /// the result is the region of the `owner`, which needs no relay.
+    #[must_use]
+    pub fn feed_region(&self, shard: &ShardId, owner: RegionId, edge: RegionId) -> RegionId {
+        if !self.is_point_of_presence(edge) {
+            return edge;
+        }
+        let has_votes = |zone: &&Zone| {
+            shard.durability == Durability::MultiRegion
+                && zone.fence == Fence::Votes
+                && zone.majority() == 2
+        };
+        let zone = self.zone(shard.zone).filter(has_votes);
+        let voters = || zone.into_iter().flat_map(Zone::active_regions).filter(|it| *it != owner);
+        let commit = voters().map(|voter| 2 * self.delay(owner, voter)).min().unwrap_or_default();
+        let direct = commit + self.delay(owner, edge);
+        let relayed = voters().map(|it| (self.delay(owner, it) + self.delay(it, edge), it)).min();
+        relayed.filter(|(delay, _)| *delay + RELAY_GAIN_MIN < direct).map_or(owner, |(_, it)| it)
     }
 
     fn link(&self, a: RegionId, b: RegionId) -> Option<&Link> {

@@ -211,3 +211,21 @@ fn a_point_of_presence_has_only_edges_and_no_role_in_any_zone() {
         assert!(errors.contains(problem), "{errors}");
     }
 }
+
+#[test]
+fn a_point_of_presence_is_fed_by_the_voter_that_delivers_first() {
+    let world = World::shipped("worldwide").unwrap();
+    let id = |name: &str| world.region_by_name(name).unwrap().id;
+    for (durability, owner, edge, expected) in [
+        (Durability::MultiRegion, "ap-south", "sao-paulo", "eu-west"),
+        (Durability::MultiRegion, "eu-west", "sao-paulo", "us-east"),
+        (Durability::MultiRegion, "us-east", "sao-paulo", "us-east"),
+        (Durability::MultiRegion, "us-east", "tokyo", "us-east"),
+        (Durability::MultiRegion, "us-east", "ap-south", "ap-south"),
+        (Durability::Region, "eu-west", "sao-paulo", "eu-west"),
+    ] {
+        let shard = ShardId { zone: world.zones[0].id, home: id(owner), durability, n: 0 };
+        let found = world.feed_region(&shard, id(owner), id(edge));
+        assert_eq!(world.region_name(found), expected, "from {owner} to {edge}");
+    }
+}

@@ -47,26 +47,30 @@ impl OwnerView {
         self.owners.get(shard)
     }
 
-    /// Returns the core that relays the shard's feed to this edge and the other edges of its
-    /// region. Returns `None` if the owner is in that region, or if the edge is the only one there
-    /// and `saves_time` is false.
+    /// Returns the core in the edge's [feed region](World::feed_region) that relays the shard's
+    /// feed. Returns `None` if the owner is in that region, or if `saves_time` is false and no other
+    /// edge there would share the relay.
     #[must_use]
     pub fn feed_relay(
         &self,
+        world: &World,
         shard: &ShardId,
         owner: &NodeId,
         edge: &NodeId,
         saves_time: bool,
     ) -> Option<NodeId> {
+        let region = world.feed_region(shard, owner.region, edge.region);
         let is_other_edge = |node: &NodeId| {
-            (node.role, node.region) == (NodeRole::Edge, edge.region) && node != edge
+            (node.role, node.region) == (NodeRole::Edge, region)
+                && region == edge.region
+                && node != edge
         };
-        if owner.region == edge.region
+        if owner.region == region
             || !(saves_time || self.membership.nodes.keys().any(is_other_edge))
         {
             return None;
         }
-        placement::follower(shard, edge.region, &self.live)
+        placement::follower(shard, region, &self.live)
     }
 
     /// Returns whether the node is alive.
