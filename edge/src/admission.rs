@@ -98,12 +98,7 @@ impl Admission {
         request: &http::Extensions,
     ) -> Result<(), Refused> {
         self.residency.check(endpoint, &actor.tenant)?;
-        if self.is_draining() {
-            let alternatives = residency::alternatives(&self.env, &actor.tenant);
-            let refused =
-                Refused::new(ErrorCode::Draining, "this edge is draining; connect to another edge");
-            return Err(refused.retry_after_ms(1_000).alternatives(alternatives));
-        }
+        self.check_serving(&actor.tenant)?;
         let session = request.get::<OpensSession>().copied();
         let kind = if session.is_some() { RequestKind::Connect } else { RequestKind::Request };
         let check_rate = || self.rates.acquire(actor, kind);
@@ -111,6 +106,24 @@ impl Admission {
             return Ok(check_rate()?);
         };
         Ok(permits.admit_user(actor, &self.limits_of(actor), session, check_rate)?)
+    }
+
+    /// Redirects clients while this edge is draining, or is isolated and knows a better one.
+    fn check_serving(&self, tenant: &TenantId) -> Result<(), Refused> {
+        let is_draining = self.is_draining();
+        if !is_draining && !self.env.is_isolated() {
+            return Ok(());
+        }
+        let alternatives = residency::alternatives(&self.env, tenant);
+        let message = if is_draining {
+            "this edge is draining; connect to another edge"
+        } else if alternatives.is_empty() {
+            return Ok(());
+        } else {
+            "this edge cannot reach any core; connect to another edge"
+        };
+        let refused = Refused::new(ErrorCode::Draining, message);
+        Err(refused.retry_after_ms(1_000).alternatives(alternatives))
     }
 
     pub(crate) fn limits_of(&self, actor: &Actor) -> TenantLimits {

@@ -37,7 +37,7 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
     let count = u32::try_from(sessions.len()).unwrap_or(u32::MAX).max(1);
     let slot = |n: usize| window / count * u32::try_from(n).unwrap_or(u32::MAX);
     for (n, session) in sessions.iter().enumerate() {
-        session.outbox.respond(goaway(shared, session, slot(n)));
+        session.outbox.respond(draining(shared, session, slot(n)));
     }
     for (n, session) in sessions.iter().enumerate() {
         let end = started + slot(n) + GRACE;
@@ -61,17 +61,21 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
 pub(crate) fn close_all(shared: &Shared) {
     for session in shared.sessions.registry.all() {
         if session.outbox.closing().is_none() {
-            session.outbox.respond(goaway(shared, &session, Duration::ZERO));
+            session.outbox.respond(draining(shared, &session, Duration::ZERO));
         }
         session.outbox.close(GOING_AWAY);
     }
 }
 
-fn goaway(shared: &Shared, session: &Session, slot: Duration) -> Encoded {
+fn draining(shared: &Shared, session: &Session, slot: Duration) -> Encoded {
+    goaway(residency::alternatives(&shared.env, &session.actor.tenant), slot, "draining")
+}
+
+pub(crate) fn goaway(alternatives: Vec<String>, delay: Duration, reason: &str) -> Encoded {
     let payload = GoawayPayload {
-        reconnect_after_ms: u64::try_from(slot.as_millis()).unwrap_or(u64::MAX),
-        alternatives: residency::alternatives(&shared.env, &session.actor.tenant),
-        reason: "draining".into(),
+        reconnect_after_ms: u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
+        alternatives,
+        reason: reason.into(),
     };
     frame::notice("goaway", None, payload)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use conversation::rights::users_may;
@@ -20,7 +21,7 @@ use crate::send_metrics::SendMetrics;
 
 /// Returns the region and URL of each known edge that clients can be redirected to. The list may
 /// include this edge. Its URL appears more than once if other edges serve behind the same load
-/// balancer.
+/// balancer. While no core is reachable, it must include the edges that seem to be down.
 pub type EdgeUrls = Arc<dyn Fn() -> Vec<(RegionId, String)> + Send + Sync>;
 
 /// Translates the URL of an edge into the `host:port` of its MQTT listener.
@@ -40,6 +41,8 @@ pub(crate) struct Env {
     /// Cancelled when the edge stops.
     pub(crate) stop: CancellationToken,
     pub(crate) started: Instant,
+    /// Whether no core has been reachable for a while.
+    pub(crate) is_isolated: AtomicBool,
     /// The last restore of each zone, as reported in the responses to watches.
     pub(crate) restores: watch::Sender<HashMap<ZoneId, Restore>>,
     /// The conversations whose erasure is in its grace period.
@@ -47,6 +50,10 @@ pub(crate) struct Env {
 }
 
 impl Env {
+    pub(crate) fn is_isolated(&self) -> bool {
+        self.is_isolated.load(Ordering::Relaxed)
+    }
+
     /// Returns the last restore of a tenant's zone, or `None` until an owner has reported it.
     pub(crate) fn restore_of(&self, tenant: &TenantId) -> Option<Restore> {
         let zone = self.world.tenancy(tenant)?.zone;

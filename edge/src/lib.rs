@@ -7,7 +7,7 @@
 //!
 //! | module | responsibility |
 //! |---|---|
-//! | `start`, `drain`, `maintenance` | assembly, graceful shutdown, periodic work |
+//! | `start`, `maintenance`, `isolation`, `drain` | assembly, periodic work, loss of all cores, graceful shutdown |
 //! | `listener` | TCP, PROXY protocol, TLS, HTTP/1.1 and HTTP/2 with deadlines |
 //! | `api` | the HTTP API and the web client's files |
 //! | `transport` | WebSocket, MQTT, server-sent events and long polling |
@@ -50,6 +50,7 @@ mod env;
 mod extract;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod isolation;
 mod known_users;
 mod listener;
 mod maintenance;
@@ -153,6 +154,12 @@ impl Edge {
             links: self.shared.route.status(),
             panicked: self.shared.env.tasks.panicked(),
         }
+    }
+
+    /// Returns whether no core has been reachable for a few seconds. Clients are then redirected.
+    #[must_use]
+    pub fn is_isolated(&self) -> bool {
+        self.shared.env.is_isolated()
     }
 
     /// Counts the users who are online, away and do-not-disturb. Takes time linear in the number of

@@ -14,6 +14,7 @@ use wire::TenantId;
 
 use crate::admission::shedding::monitor::LoadMonitor;
 use crate::client::registry::STRIPES;
+use crate::isolation::IsolationMonitor;
 use crate::shared::Shared;
 
 /// The registry stripes handled per tick. A full pass takes one second.
@@ -43,12 +44,14 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut evicted_at, mut swept_at) = (Instant::now(), Instant::now());
     let mut load_monitor = LoadMonitor::new(&shared.admission);
+    let mut isolation = IsolationMonitor::default();
     loop {
         for first in (0..STRIPES).step_by(STRIPES_PER_TICK) {
             let due = ticker.tick().await;
             load_monitor.measure(&shared.admission, due).await;
             (first..first + STRIPES_PER_TICK).for_each(|stripe| tick_sessions(&shared, stripe));
         }
+        isolation.check(&shared);
         shared.route.tick(shared.env.limits.linger);
         shared.presences.tick();
         shared.sessions.end_expired_parked();

@@ -102,6 +102,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     let tasks = Tasks::new("edge");
     let (follow_owners, owners) = OwnerView::follow(mesh.membership(), world.clone());
     let env = Arc::new(Env {
+        is_isolated: false.into(),
         restores: tokio::sync::watch::Sender::default(),
         read_only: parking_lot::RwLock::default(),
         sends: SendMetrics::new(&world, node.region),

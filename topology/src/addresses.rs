@@ -2,7 +2,7 @@
 //! node. The world defines which nodes exist, and this file defines where to reach them. It changes
 //! more often than the world and can be reloaded while a node runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
@@ -123,6 +123,18 @@ impl Addresses {
     /// Returns all errors in the file.
     pub fn read(path: &Path, world: &World) -> Result<Self, LoadError> {
         config::load(path, |root| Self::check(root, world))
+    }
+
+    /// Returns the region and client URL of every listed edge and of every pool.
+    pub fn edge_urls(&self) -> impl Iterator<Item = (RegionId, &str)> {
+        let listed = self.iter().filter_map(|(node, it)| Some((node.region, it.url.as_deref()?)));
+        listed.chain(self.pools.iter().map(|(region, url)| (*region, url.as_str())))
+    }
+
+    /// Returns every region that has a listed node or a pool.
+    #[must_use]
+    pub fn regions(&self) -> BTreeSet<RegionId> {
+        self.listed.keys().map(|node| node.region).chain(self.pools()).collect()
     }
 
     /// Parses the text of `nodes.toml`, like [`Addresses::read`].

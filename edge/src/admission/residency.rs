@@ -134,6 +134,11 @@ pub(crate) fn alternatives(env: &Env, tenant: &TenantId) -> Vec<String> {
     let mut nearest = env.world.nearest_first(env.node.region, &regions);
     nearest
         .retain(|region| env.world.edge_serves(*region, zone.id) == topology::ServeDecision::Yes);
+    if env.is_isolated() {
+        // A connected peer would be a relay if it could reach a core, so its region is no better.
+        let peers = env.mesh.active_peers();
+        nearest.retain(|region| peers.iter().all(|peer| peer.region != *region));
+    }
     urls(env, &nearest)
 }
 

@@ -29,6 +29,9 @@ use crate::services::Services;
 /// Timeout for leaving the mesh.
 const LEAVE_WAIT: Duration = Duration::from_secs(1);
 
+/// The `/readyz` reason of an edge or worker that cannot reach any core.
+pub(crate) const NO_CORE: &str = "mesh: no core is up";
+
 /// The inputs for starting a node.
 pub(crate) struct Plan {
     pub(crate) world: Arc<World>,
@@ -265,6 +268,9 @@ impl Node {
             Component::Edge(edge) => {
                 let status = edge.status();
                 panicked.extend(status.panicked);
+                if edge.is_isolated() {
+                    problems.push(NO_CORE.to_owned());
+                }
                 if !status.accepting {
                     problems.push("the edge cannot accept connections".to_owned());
                 }

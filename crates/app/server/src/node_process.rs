@@ -480,8 +480,8 @@ impl Process {
             mqtt,
             options,
             edges: Box::new(move |mesh| {
-                let (me, membership) = (mesh.node().clone(), mesh.membership());
-                Arc::new(move || peers::edge_urls(&me, &addresses.borrow(), &membership.borrow()))
+                let mesh = mesh.clone();
+                Arc::new(move || peers::redirect_targets(&mesh, &addresses.borrow()))
             }),
         })
     }

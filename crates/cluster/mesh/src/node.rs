@@ -328,6 +328,17 @@ impl Mesh {
         active_peers.map(|link| link.peer.clone()).collect()
     }
 
+    /// Returns whether another core is reachable, directly or through a relay. Unlike the
+    /// membership, this reacts immediately when this node itself is cut off.
+    #[must_use]
+    pub fn reaches_core(&self) -> bool {
+        let is_core = |node: &NodeId| node.role == wire::NodeRole::Core;
+        let is_usable = |link: &LinkStatus| link.up || link.relayed_via.is_some();
+        // Planning all routes is expensive, and rarely needed.
+        self.active_peers().iter().any(is_core)
+            || self.links().iter().any(|link| is_core(&link.peer) && is_usable(link))
+    }
+
     /// Resolves when `peer` drops out of the [active peers](Self::active_peers), which happens
     /// several round trips before it can be declared dead. Cancel safe.
     pub async fn wait_until_silent(&self, peer: &NodeId) {

@@ -126,8 +126,10 @@ impl RunningNode {
 
     fn start_redirects(&self) {
         let id = &self.node.id;
-        if self.resources.is_advertised(id) {
-            self.resources.open_edges.lock().insert(id.clone(), self.resources.edge_url(id));
+        if let Component::Edge(edge) = &self.node.component
+            && self.resources.is_advertised(id)
+        {
+            self.resources.open_edges.lock().insert(id.clone(), edge.clone());
         }
     }
 

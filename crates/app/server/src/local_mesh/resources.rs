@@ -54,9 +54,8 @@ pub(super) struct Resources {
     /// Each region's handle on `store`, with the keys of its own zones.
     unlocked: BTreeMap<RegionId, Arc<dyn Store>>,
     pub(super) conditions: Conditions,
-    /// The edges that currently accept clients, with their URLs. Other edges redirect the clients
-    /// that they may not serve to these.
-    pub(super) open_edges: Mutex<BTreeMap<NodeId, String>>,
+    /// The edges that are running and not draining. Other edges redirect clients to these.
+    pub(super) open_edges: Mutex<BTreeMap<NodeId, edge::Edge>>,
     /// The certificates of `--tls`.
     pub(super) certificates: Option<Certificates>,
     identities: BTreeMap<NodeId, Identity>,
@@ -286,7 +285,8 @@ impl Resources {
     /// Returns the edges that currently accept clients.
     pub(super) fn edges_open(&self) -> Vec<(RegionId, String)> {
         let open = self.open_edges.lock();
-        open.iter().map(|(node, url)| (node.region, url.clone())).collect()
+        let serving = open.iter().filter(|(_, edge)| !edge.is_isolated());
+        serving.map(|(node, _)| (node.region, self.edge_url(node))).collect()
     }
 }
 

@@ -100,7 +100,7 @@ pub(super) async fn watch_regions(
     let mut regions: BTreeMap<RegionId, Monitored> = BTreeMap::new();
     let membership = node.mesh.membership();
     let check = |now| {
-        let configured: BTreeSet<_> = addresses.borrow().iter().map(|(id, _)| id.region).collect();
+        let configured = addresses.borrow().regions();
         let live: BTreeSet<_> = membership.borrow().nodes.keys().map(|id| id.region).collect();
         for id in configured {
             let name = world.region_name(id);
@@ -109,6 +109,10 @@ pub(super) async fn watch_regions(
                 Monitored::new(gauge, format!("mesh: region {name} is lost"), now)
             });
             match monitor.update(id == node.id.region || live.contains(&id), &outages, now) {
+                Some(Change::Lost) if world.is_point_of_presence(id) => tracing::warn!(
+                    region = name,
+                    "point of presence lost: none of its edges responds"
+                ),
                 Some(Change::Lost) => tracing::warn!(
                     region = name,
                     "region lost: none of its nodes responds. Its multi-region \

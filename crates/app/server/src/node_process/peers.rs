@@ -102,13 +102,17 @@ pub(crate) async fn refresh(
     }
 }
 
-/// Returns the serving edges for [`edge::EdgeUrls`]. While `me` drains, it is included only if
-/// another edge shares its URL.
-pub(super) fn edge_urls(
-    me: &NodeId,
-    addresses: &Addresses,
-    members: &Membership,
-) -> Vec<(RegionId, String)> {
+/// Implements [`edge::EdgeUrls`]. A node that is cut off cannot know which edges are alive.
+pub(super) fn redirect_targets(mesh: &Mesh, addresses: &Addresses) -> Vec<(RegionId, String)> {
+    if mesh.reaches_core() {
+        edge_urls(mesh.node(), addresses, &mesh.membership().borrow())
+    } else {
+        addresses.edge_urls().map(|(region, url)| (region, url.to_owned())).collect()
+    }
+}
+
+/// Returns the serving edges. While `me` drains, it is included only if another edge shares its URL.
+fn edge_urls(me: &NodeId, addresses: &Addresses, members: &Membership) -> Vec<(RegionId, String)> {
     let entry = |node: &NodeId| Some((node.region, addresses.url_of(node)?.to_owned()));
     let serving = members.nodes.keys().filter(|node| members.is_serving(node));
     let mut urls: Vec<_> = serving.filter_map(entry).collect();

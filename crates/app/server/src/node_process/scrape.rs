@@ -15,8 +15,8 @@ impl Process {
         gauges::declare(world, std::slice::from_ref(id));
         gauges::set_world(world.digests().digest);
         let addresses = self.shared.addresses.borrow().clone();
-        for (node, _) in addresses.iter() {
-            let name = world.region_name(node.region);
+        for region in addresses.regions() {
+            let name = world.region_name(region);
             drop(metrics::gauge!("hearth_region_reachable", "region" => name));
         }
         if let Role::Edge(config) = &self.shared.role

@@ -7,7 +7,7 @@ use wire::{NodeId, NodeRole};
 
 use super::Process;
 use super::lifecycle::State;
-use crate::assembly::{Component, Node, panic_problem};
+use crate::assembly::{Component, NO_CORE, Node, panic_problem};
 use crate::status::Status;
 
 impl Process {
@@ -34,7 +34,8 @@ impl Process {
         reasons.extend(panicked.into_iter().map(panic_problem));
         let Some(node) = shared.node.get() else { return Readiness::from_reasons(reasons) };
         reasons.extend(node.problems());
-        reasons.extend(self.isolation(node));
+        let isolation = self.isolation(node).filter(|reason| !reasons.contains(reason));
+        reasons.extend(isolation);
         let ready = reasons.is_empty();
         reasons.extend(shared.outages.warnings());
         reasons.extend(
@@ -73,9 +74,7 @@ impl Process {
         let none_up =
             node.mesh.active_peers().is_empty() || !members.nodes.keys().any(|id| core(&id));
         match &node.component {
-            Component::Edge(_) | Component::Worker(_) => {
-                none_up.then(|| "mesh: no core is up".to_owned())
-            }
+            Component::Edge(_) | Component::Worker(_) => none_up.then(|| NO_CORE.to_owned()),
             Component::Core(own) => {
                 let serves_alone = || {
                     let status = own.status();

@@ -136,6 +136,21 @@ async fn an_isolated_edge_stops_being_ready_before_it_has_declared_the_cores_dea
 }
 
 #[tokio::test]
+async fn an_edge_without_a_core_redirects_to_the_edges_that_it_cannot_see() {
+    let dir = ConfigDir::new();
+    let region = "[[region]]\nid = 2\nname = 'rio'\nlat = -23\nlon = -43\ncores = 0";
+    dir.write("world.toml", &world(region));
+    let pool = "[[node]]\nid = 'rio/edge/*'\nurl = 'http://rio'\n";
+    dir.write("nodes.toml", &format!("{CORE}{EDGE}{pool}"));
+    let process = dir.started().await;
+    let addresses = process.shared.addresses.borrow().clone();
+    let targets = peers::redirect_targets(&process.node().unwrap().mesh, &addresses);
+    let urls: Vec<_> = targets.iter().map(|(region, url)| (region.0, url.as_str())).collect();
+    assert_eq!(urls, [(1, "http://edge"), (2, "http://rio")]);
+    process.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_node_with_a_task_that_has_panicked_is_not_ready_and_names_the_task() {
     let dir = ConfigDir::new();
     let process = dir.started().await;

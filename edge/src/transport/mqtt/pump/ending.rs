@@ -113,7 +113,7 @@ impl Pump {
             close::HEARTBEAT_MISSED => Reason::KeepAliveTimeout,
             close::POLICY => Reason::MessageRateTooHigh,
             close::TOO_SLOW => Reason::QuotaExceeded,
-            _ if self.shared.admission.is_draining() => {
+            _ if self.shared.admission.is_draining() || self.shared.env.is_isolated() => {
                 let urls = residency::alternatives(&self.shared.env, &self.session.actor.tenant);
                 match self.link.reference(&urls) {
                     Some(reference) => {
