@@ -139,15 +139,28 @@ groups:
   - name: hearth-mesh
     rules:
       # Here `region` is the observed region. Isolated nodes are ignored, because they report every
-      # other region as lost.
+      # other region as lost. So are edges, or a few points of presence could outvote the cores.
+      - record: hearth:region_reachable:ratio
+        expr: avg by (region) (hearth_region_reachable{role!="edge"} and on (job, instance) hearth_peers > 0)
+
       - alert: HearthRegionUnreachable
         expr: |
-          avg by (region) (hearth_region_reachable and on (job, instance) hearth_peers > 0) <= 0.5
+          hearth:region_reachable:ratio <= 0.5
           unless on (region) hearth_region_out_of_service == 1
+          unless on (region) hearth_region_point_of_presence == 1
         for: 3m
         labels: {severity: critical}
         annotations:
           summary: Region {{ $labels.region }} is unreachable
+          runbook_url: docs/runbooks/region-unreachable.md
+
+      # Its clients have moved to other edges, and no data is at risk.
+      - alert: HearthRegionUnreachable
+        expr: hearth:region_reachable:ratio <= 0.5 and on (region) hearth_region_point_of_presence == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Point of presence {{ $labels.region }} is unreachable
           runbook_url: docs/runbooks/region-unreachable.md
 
       # The range covers targets that have disappeared from service discovery.
@@ -156,19 +169,24 @@ groups:
           count by (region, role) (last_over_time(up{job=~".*hearth.*"}[1d]))
           unless count by (region, role) (hearth_ready == 1)
           unless on (region) hearth_region_out_of_service == 1
+          unless on (region) hearth_region_point_of_presence == 1
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: No {{ $labels.role }} node in {{ $labels.region }} is ready
           runbook_url: docs/runbooks/no-ready-nodes.md
 
-      # Counting owners requires the metrics of every region. A Prometheus that scrapes only some
-      # regions detects only claims that do not complete.
+      # Counting owners requires the metrics of every region with cores. A Prometheus that scrapes
+      # only some of them detects only claims that do not complete.
       - alert: HearthShardsUnavailable
         expr: |
           (
             min by (zone) (hearth_shards_configured > 0) > sum by (zone) (hearth_shards_served)
-            unless on () (hearth_region_reachable unless on (region) last_over_time(up{job=~".*hearth.*"}[1d]))
+            unless on () (
+              hearth_region_reachable
+              unless on (region) last_over_time(up{job=~".*hearth.*"}[1d])
+              unless on (region) hearth_region_point_of_presence == 1
+            )
           )
           or sum by (zone) (hearth_shards_claiming unless on (job, instance) hearth_peers == 0) > 0
         for: 5m

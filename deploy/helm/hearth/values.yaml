@@ -7,7 +7,7 @@
 region: ""
 
 # The world file, identical in all regions: --set-file world=world.toml
-# Each region's `cores` sets its number of core pods.
+# Each region's `cores` sets its number of core pods. With 0, a point of presence, it gets only edges.
 world: |
   name = "example"
 

@@ -178,3 +178,50 @@ tests:
             exp_annotations:
               summary: Prometheus receives no metrics from any Hearth node
               runbook_url: docs/runbooks/metrics-absent.md
+
+  - name: a point of presence that is cut off pages nobody
+    interval: 1m
+    input_series:
+      - series: hearth_peers{job="hearth",role="core",instance="core"}
+        values: 5x20
+      - series: hearth_peers{job="hearth",role="edge",instance="edge"}
+        values: 1x20
+      - series: up{job="hearth",region="rio",role="edge",instance="edge"}
+        values: 1x20
+      - series: hearth_region_point_of_presence{job="hearth",role="core",instance="core",region="rio"}
+        values: 1x20
+      - series: hearth_region_reachable{job="hearth",role="core",instance="core",region="eu"}
+        values: 1x20
+      - series: hearth_region_reachable{job="hearth",role="core",instance="core",region="rio"}
+        values: 0x20
+      - series: hearth_region_reachable{job="hearth",role="edge",instance="edge",region="eu"}
+        values: 0x20
+    alert_rule_test:
+      - {alertname: HearthNoReadyNodes, eval_time: 10m, exp_alerts: []}
+      - alertname: HearthRegionUnreachable
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, region: rio}
+            exp_annotations:
+              summary: Point of presence rio is unreachable
+              runbook_url: docs/runbooks/region-unreachable.md
+
+  - name: owners are counted even if a point of presence is not scraped
+    interval: 1m
+    input_series:
+      - series: hearth_region_reachable{region="rio"}
+        values: 1x9
+      - series: hearth_region_point_of_presence{region="rio"}
+        values: 1x9
+      - series: hearth_shards_configured{zone="global"}
+        values: 8x9
+      - series: hearth_shards_served{zone="global"}
+        values: 7x9
+    alert_rule_test:
+      - alertname: HearthShardsUnavailable
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, zone: global}
+            exp_annotations:
+              summary: Some shards of zone global have no owner
+              runbook_url: docs/runbooks/shards-unavailable.md

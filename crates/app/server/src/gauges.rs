@@ -18,6 +18,10 @@ pub(crate) fn declare(world: &World, nodes: &[NodeId]) {
     admin::telemetry::declare(world, nodes);
     metrics::gauge!("hearth_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1);
     drop(certificate_expiry("mesh"));
+    for region in &world.regions {
+        metrics::gauge!("hearth_region_point_of_presence", "region" => region.name.clone())
+            .set(u8::from(region.is_point_of_presence()));
+    }
     if nodes.iter().any(|node| node.role == NodeRole::Edge) {
         // A zone without Redis has an in-memory cache, which cannot fail.
         for zone in &world.zones {

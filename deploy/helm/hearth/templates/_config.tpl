@@ -63,7 +63,9 @@ edge:
   {{- end }}
 {{- else }}
   {{- $datacenters := dict }}
-  {{- range (fromToml $values.world).region }}{{ $_ := set $datacenters .name .name }}{{ end }}
+  {{- range (fromToml $values.world).region }}
+    {{- if dig "cores" 2 . }}{{ $_ := set $datacenters .name .name }}{{ end }}
+  {{- end }}
 store: {{ mergeOverwrite (dict "datacenters" $datacenters) (deepCopy $values.store) | toJson }}
 {{- end }}
 {{- if eq (last .) "worker" }}
@@ -100,9 +102,14 @@ url = {{ toJson $region.url }}
 {{- $files := dict
   "world.toml" .Values.world
   "nodes.toml" (include "hearth.nodes" . | trim)
-  "services.toml" (include "hearth.toml" $services)
   "revoked.txt" (join "\n" .Values.mesh.revoked) }}
-{{- range list "core" "edge" "worker" }}
+{{- /* A point of presence gets no settings of the store or of the services. */}}
+{{- $roles := list "edge" }}
+{{- if (include "hearth.region" . | fromJson).replicas.core }}
+  {{- $roles = list "core" "edge" "worker" }}
+  {{- $_ := set $files "services.toml" (include "hearth.toml" $services) }}
+{{- end }}
+{{- range $roles }}
   {{- $_ := set $files (print . ".toml") (include "hearth.config" (list $ .)) }}
 {{- end }}
 {{- range $name, $text := .Values.files }}

@@ -62,9 +62,14 @@ and cannot end with a hyphen, so a name that does not fit is cut and ends with a
     {{- $given := get $.Values.regions .name | default dict }}
     {{- $name := print $.Values.namePrefix "-" .name }}
     {{- $url := printf "%s://%s-edge.%s:%s" $scheme $name $suffix (include "hearth.edgePort" $) }}
+    {{- $cores := int (dig "cores" 2 .) }}
+    {{- $workers := int (dig "workers" (min $cores 1) $given) }}
+    {{- if and $workers (not $cores) }}
+      {{- fail (printf "region %s is a point of presence, so it cannot have workers" .name) }}
+    {{- end }}
     {{- $_ := set $regions .name (dict
       "id" .id
-      "replicas" (dict "core" (dig "cores" 2 .) "worker" (dig "workers" 1 $given))
+      "replicas" (dict "core" $cores "worker" $workers)
       "domain" ($given.domain | default (print $name "-mesh." $suffix))
       "url" ($given.url | default $url)) }}
   {{- end }}
@@ -84,5 +89,6 @@ and cannot end with a hyphen, so a name that does not fit is cut and ends with a
 
 {{/* Returns a JSON list of the roles that have pods in this region. */}}
 {{- define "hearth.roles" -}}
-["core", "edge"{{ if (include "hearth.region" . | fromJson).replicas.worker }}, "worker"{{ end }}]
+{{- $replicas := (include "hearth.region" . | fromJson).replicas -}}
+[{{ if $replicas.core }}"core", {{ end }}"edge"{{ if $replicas.worker }}, "worker"{{ end }}]
 {{- end }}

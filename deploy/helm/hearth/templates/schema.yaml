@@ -1,4 +1,4 @@
-{{- if .Values.schema.enabled }}
+{{- if and .Values.schema.enabled (include "hearth.region" . | fromJson).replicas.core }}
 {{- $args := list "admin" "schema" "apply" -}}
 # A hook runs before the release's ConfigMap is updated, so the job has its own copy.
 apiVersion: v1

@@ -27,7 +27,8 @@
   {{- end }}
 {{- end }}
 
-{{- if and (contains "/etc/hearth/store/" (toJson .Values.store)) (not .Values.secrets.store) }}
+{{- $cores := (include "hearth.region" . | fromJson).replicas.core }}
+{{- if and $cores (contains "/etc/hearth/store/" (toJson .Values.store)) (not .Values.secrets.store) }}
   {{- fail "store refers to files in /etc/hearth/store, so set secrets.store" }}
 {{- end }}
 

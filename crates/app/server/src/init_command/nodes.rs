@@ -222,7 +222,7 @@ impl Node<'_> {
         }
         if let Some(Located { value: Value::Table(known), line }) = values.get("store.datacenters")
         {
-            for region in self.plan.world.regions.iter().filter(|it| !known.contains_key(&it.name))
+            for region in self.plan.world.core_regions().filter(|it| !known.contains_key(&it.name))
             {
                 let problem = format!("region \"{}\" has no datacenter", region.name);
                 let hint = format!("add {} = \"NAME\" to datacenters", region.name);

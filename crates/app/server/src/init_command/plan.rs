@@ -191,6 +191,11 @@ fn check_host(host: &Host, earlier: &[Located<Host>], world: &World, errors: &Di
         let hint = "example: roles = [\"core\", \"edge\"]";
         errors.add(roles.line, "a host needs one or more different roles", hint);
     }
+    let is_point_of_presence = world.region_by_name(region).is_some_and(|it| it.cores == 0);
+    if is_point_of_presence && roles.iter().any(|role| *role != Role::Edge) {
+        let problem = format!("\"{}\" is a point of presence, which has only edges", **region);
+        errors.add(roles.line, problem, "use roles = [\"edge\"], or give the region cores");
+    }
     if let Some(url) = url.as_ref().filter(|_| !host.has(Role::Edge)) {
         errors.add(url.line, "only edges have a url", "remove it, or add \"edge\" to roles");
     }
@@ -224,15 +229,21 @@ fn address_error(host: &Host, earlier: &[Located<Host>]) -> Option<(String, &'st
 fn check_regions(file: &PlanFile, world: &World, root: &Table<'_>) {
     let has_database = file.hosts.iter().any(|host| host.has(Role::Database));
     let replicas = file.database.replication_factor;
-    for name in world.regions.iter().map(|region| &region.name) {
+    for region in &world.regions {
+        let name = &region.name;
         let line = line_of(root, "region", name);
         let hosts = || file.hosts.iter().filter(|host| *host.region == *name);
-        if !hosts().any(|host| host.has(Role::Core)) {
-            let hint = format!("add a [[host]] with region = \"{name}\" and roles = [\"core\"]");
-            root.errors().add(line, format!("region \"{name}\" has no core"), hint);
+        let role = if region.is_point_of_presence() { Role::Edge } else { Role::Core };
+        if !hosts().any(|host| host.has(role)) {
+            let mut hint =
+                format!("add a [[host]] with region = \"{name}\" and roles = [\"{role}\"]");
+            if role == Role::Core && world.zones_of(region.id).next().is_none() {
+                hint.push_str(", or set cores = 0 for a point of presence");
+            }
+            root.errors().add(line, format!("region \"{name}\" has no {role}"), hint);
         }
         let servers = hosts().filter(|host| host.has(Role::Database)).count();
-        if has_database && servers < replicas {
+        if has_database && role == Role::Core && servers < replicas {
             let problem = format!("region \"{name}\" has {servers} of {replicas} database hosts");
             let hint =
                 "add hosts with the role \"database\", or lower [database] replication_factor";

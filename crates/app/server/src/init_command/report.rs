@@ -57,7 +57,8 @@ impl Report {
             let file = dir.join(file);
             report.next.push(format!("Run {} with cqlsh as a superuser{repair}.", file.display()));
         }
-        if (has_new_topology || !scripts.is_empty()) && region_change.is_none() {
+        let has_new_zones = previous.is_none_or(|it| it.zones != plan.world.zones);
+        if (has_new_zones || !scripts.is_empty()) && region_change.is_none() {
             report.next.push(format!(
                 "On {}, run `hearth admin schema apply --config /etc/hearth/core.toml`, and then \
                  `check` instead of `apply`.",

@@ -202,3 +202,27 @@ fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
     assert_eq!(renewed.collect::<Vec<_>>(), ["eu-2/edge/node.pem", "us-2/core/node.pem"]);
     assert_ne!(now["us-2/core/node.pem"], expiring.cert);
 }
+
+#[test]
+fn a_point_of_presence_gets_no_database_secret_and_can_be_removed_again() {
+    let init = Fixture::new();
+    init.run(EXAMPLE, false).unwrap();
+    let region = "[[region]]\nid = 4\nname = 'rio'\nlat = -23\nlon = -43\ncores = 0\n";
+    let plan = |role: &str| {
+        let host = host("br-1", "10.4.0.1", role).replace("eu-west", "rio");
+        format!("{EXAMPLE}{region}{host}url = 'http://10.4.0.1:8080'\n")
+    };
+    assert!(init.run(&plan("core"), false).unwrap_err().contains("has only edges"));
+    assert!(init.run(&(EXAMPLE.to_owned() + region), false).unwrap_err().contains("has no edge"));
+
+    let report = init.run(&plan("edge"), false).unwrap();
+    assert!(!report.contains("schema") && !report.contains("hearth region"), "{report}");
+    let edge = EdgeConfig::read_as(&init.path("br-1/edge.toml"), None).unwrap();
+    NodeContext::read(&edge.common, NodeRole::Edge).unwrap();
+    let files = init.files();
+    let password = files["secrets/database.password"].trim();
+    for (path, text) in files.iter().filter(|(path, _)| path.starts_with("br-1/")) {
+        assert!(!path.contains("database") && !text.contains(password), "{path}");
+    }
+    assert!(init.run(EXAMPLE, false).unwrap().contains("br-1: removed"));
+}

@@ -166,6 +166,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_region_cache_failures_total", Counter, Edge, &[("zone", AllZones), ("operation", Fixed(&["heartbeat", "admit", "register", "unregister", "sessions", "devices", "remove_device", "last_seen", "charge", "page", "put_page"]))], "Calls to the region cache (Redis) that failed or timed out"),
     ("hearth_region_cache_up", Gauge, Edge, &[("zone", AllZones)], "1 if the region cache (Redis) is reachable; at 0 the edge uses local state"),
     ("hearth_region_out_of_service", Gauge, All, &[("region", Regions)], "1 if the region is joining, retired, or leaving and failed over, otherwise 0"),
+    ("hearth_region_point_of_presence", Gauge, All, &[("region", Regions)], "1 if the region has edges only, otherwise 0"),
     ("hearth_region_reachable", Gauge, All, &[("region", Startup)], "1 if any node of the region is reachable from this node, otherwise 0"),
     ("hearth_replica_reads_total", Counter, Core, &[("outcome", Fixed(&["served", "behind"]))], "Page reads that edges sent to this region's replica, by whether it had the whole page"),
     ("hearth_requests_shed_total", Counter, Core, &[], "Requests rejected by a shard owner because it was overloaded"),
