@@ -130,7 +130,9 @@ impl Model<'_> {
             let edges = self.active(NodeRole::Edge).map(|edge| edge.region);
             let may_serve =
                 |it: &RegionId| zone.transit == Transit::Allow || zone.regions.contains(it);
-            let edges: Regions = edges.filter(may_serve).collect();
+            let mut edges: Regions = edges.filter(may_serve).collect();
+            // The clients of an isolated point of presence are redirected.
+            edges.retain(|it| !self.world.is_point_of_presence(*it) || self.reaches_core(*it));
             let [multi_region, single_region] = [Durability::MultiRegion, Durability::Region]
                 .map(|durability| self.availability(zone, durability, &edges));
             let mut impact = [multi_region.1, single_region.1].concat();

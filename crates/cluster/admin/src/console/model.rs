@@ -73,6 +73,15 @@ impl Model<'_> {
         running.iter().copied().filter(has_route).collect()
     }
 
+    pub(super) fn reaches_core(&self, from: RegionId) -> bool {
+        let reachable = self.reachable(from);
+        self.nodes.iter().any(|(node, liveness)| {
+            node.role == NodeRole::Core
+                && *liveness != Liveness::Down
+                && reachable.contains(&node.region)
+        })
+    }
+
     /// Returns the largest group of the zone's regions that have active cores and are connected.
     pub(super) fn largest_group(&self, zone: &Zone) -> Regions {
         let regions = self.active(NodeRole::Core).map(|core| core.region);

@@ -38,8 +38,7 @@ impl<'a> View<'a> {
             world,
             nodes: nodes.map(|(node, record)| (node.clone(), liveness(record))).collect(),
             replicas: world
-                .regions
-                .iter()
+                .core_regions()
                 .map(|it| (it.id, replicas(node_reports, it.id)))
                 .collect(),
             cuts: node_reports.infrastructure.cuts.clone(),
@@ -52,7 +51,7 @@ impl<'a> View<'a> {
     pub(super) fn to_json(&self) -> Value {
         let regions = || self.world.regions.iter().map(|region| region.id);
         let pairs = regions().flat_map(|a| regions().filter(move |b| a != *b).map(move |b| (a, b)));
-        let services = regions().flat_map(|region| SERVICES.map(|name| (name, region)));
+        let services = self.world.core_regions().flat_map(|it| SERVICES.map(|name| (name, it.id)));
         json!({
             "world": self.world(),
             "regions": list(regions(), |region| self.region(region)),
@@ -102,6 +101,7 @@ impl<'a> View<'a> {
             in_region.map(|(shard, _)| self.world.serving_home(shard)).collect();
         json!({
             "name": self.world.region_name(region),
+            "point_of_presence": self.world.is_point_of_presence(region),
             "state": self.region_state(region),
             "acting_for": self.names(homes.iter().filter(|home| **home != region)),
             "failed_over": self.model.failed_over.iter().any(|(_, home)| *home == region),
@@ -139,8 +139,12 @@ impl<'a> View<'a> {
         self.world.zones_of(region).any(|zone| !self.model.has_quorum(&zone.regions))
     }
 
-    /// Returns whether the region reaches only a minority of the regions of one of its zones.
+    /// Returns whether the region reaches only a minority of the regions of one of its zones, or is
+    /// a point of presence that reaches no core.
     fn is_isolated(&self, region: RegionId) -> bool {
+        if self.world.is_point_of_presence(region) {
+            return !self.model.reaches_core(region);
+        }
         let reachable = self.model.reachable(region);
         self.world.zones_of(region).any(|zone| {
             zone.regions.iter().filter(|it| reachable.contains(*it)).count() < zone.majority()

@@ -45,6 +45,10 @@ export const isServed = ({ stage }: Shard) => stage === "serving" || stage === "
 export const isAwayFromHome = ({ owner, home }: Shard) =>
   owner !== null && !owner.startsWith(`${home}/`);
 
+/** Returns the names of the regions that have cores, and can therefore be homes. */
+export const coreRegions = ({ regions }: Mesh) =>
+  regions.filter((it) => !it.point_of_presence).map(({ name }) => name);
+
 /** A node does not appear healthy while its region cannot write. */
 export function nodeState({ state, ready }: Node, region?: Region): string {
   if (state !== "serving") return state;

@@ -107,6 +107,7 @@ export interface Tenant {
 
 export interface Region {
   name: string;
+  point_of_presence: boolean;
   state:
     | "up"
     | "degraded"

@@ -1,7 +1,7 @@
 // A world map of regions and links. The Nodes view shows the same data as tables.
 
 import { duration, sum } from "../format.ts";
-import { isDown, linkPairs, linkState, stateLabel, toneOf } from "../mesh/health.ts";
+import { coreRegions, isDown, linkPairs, linkState, stateLabel, toneOf } from "../mesh/health.ts";
 import type { Link, Mesh } from "../mesh/types.ts";
 import { useSize } from "./basics.tsx";
 import {
@@ -28,10 +28,10 @@ export function WorldMap({ mesh }: { mesh: Mesh }) {
           {links.map(
             ({ path, label, text }) => label && <Label key={path} position={label} text={text} />,
           )}
-          {regions.map(({ x, y, state, text, label }) => (
+          {regions.map(({ x, y, state, text, label, radius }) => (
             <g key={text} class={`region ${toneOf(state)}`}>
-              <circle class="halo" cx={x} cy={y} r="17" />
-              <circle cx={x} cy={y} r="8" />
+              <circle class="halo" cx={x} cy={y} r={2 * radius + 1} />
+              <circle cx={x} cy={y} r={radius} />
               {isDown(state) && <path d={`M${x - 3} ${y - 3}l6 6m0 -6l-6 6`} />}
               {label && <Label position={label} text={text} />}
             </g>
@@ -63,16 +63,30 @@ function layOut(mesh: Mesh, width: number, height: number) {
       { x: x - offsetX, y },
       { x, y: y - 56 * outwards },
     ];
-    return { x, y, state, text, label: placeLabel(text, candidates) };
+    const radius = coreRegions(mesh).includes(name) ? 8 : 5;
+    return { x, y, state, text, radius, label: placeLabel(text, candidates) };
   });
   const pointOf = (name: string) => points.find((it) => it.name === name) ?? centre;
-  const worstFirst = linkPairs(mesh).sort((a, b) => Number(a.up) - Number(b.up));
+  const worstFirst = drawnLinks(mesh).sort((a, b) => Number(a.up) - Number(b.up));
   const links = worstFirst.map((link) => {
     const { path, middle } = arc(pointOf(link.from), pointOf(link.to), centre);
     const text = caption(link);
     return { path, text, state: linkState(link), label: placeLabel(text, [middle]) };
   });
   return { transform, regions, links };
+}
+
+/** Returns the links between cores, and the fastest link from each point of presence to a core. */
+function drawnLinks(mesh: Mesh): Link[] {
+  const cores = coreRegions(mesh);
+  const withoutCores = ({ from, to }: Link) => [from, to].filter((it) => !cores.includes(it));
+  const rtt = (link: Link) => link.rtt_ms ?? Number.MAX_VALUE;
+  const links = linkPairs(mesh).filter((it) => withoutCores(it).length < 2);
+  const fastestFirst = [...links].sort((a, b) => rtt(a) - rtt(b));
+  return links.filter((link) => {
+    const [end] = withoutCores(link);
+    return !end || link === fastestFirst.find((it) => withoutCores(it).includes(end));
+  });
 }
 
 function caption(link: Link): string {

@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { duration, NONE } from "../format.ts";
+import { coreRegions } from "../mesh/health.ts";
 import { latency } from "../mesh/live.ts";
 import type { Mesh, Quantiles } from "../mesh/types.ts";
 import { Card, Choice, Scroller } from "./basics.tsx";
@@ -13,6 +14,7 @@ const DARKEST_MS = 1_000;
 export function LatencyMatrix({ mesh }: { mesh: Mesh }) {
   const [measure, setMeasure] = useState<"ack_ms" | "deliver_ms">("ack_ms");
   const regions = mesh.regions.map(({ name }) => name);
+  const homes = coreRegions(mesh);
   const latencyOf = (from: string, home: string) =>
     latency.value.find((it) => it.from === from && it.home === home)?.[measure];
   return (
@@ -25,7 +27,7 @@ export function LatencyMatrix({ mesh }: { mesh: Mesh }) {
           <thead>
             <tr>
               <th scope="col">edge \ home</th>
-              {regions.map((home) => (
+              {homes.map((home) => (
                 <th key={home} scope="col">
                   {home}
                 </th>
@@ -36,7 +38,7 @@ export function LatencyMatrix({ mesh }: { mesh: Mesh }) {
             {regions.map((from) => (
               <tr key={from}>
                 <th scope="row">{from}</th>
-                {regions.map((home) => (
+                {homes.map((home) => (
                   <Cell key={home} measured={latencyOf(from, home)} />
                 ))}
               </tr>

@@ -32,7 +32,11 @@ export function RegionCard({ mesh, region }: { mesh: Mesh; region: Region }) {
         {warnings.length > 0 ? (
           <b>{warnings.join(" · ")}</b>
         ) : (
-          <span class="soft">zone {zones.map(({ name }) => name).join(", ")}</span>
+          <span class="soft">
+            {region.point_of_presence
+              ? "point of presence"
+              : `zone ${zones.map(({ name }) => name).join(", ")}`}
+          </span>
         )}
         <CommandButtons mesh={mesh} drafts={forRegion(mesh, region)} />
       </footer>

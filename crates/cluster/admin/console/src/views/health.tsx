@@ -1,7 +1,7 @@
 // The quorum of each zone, the impact on tenants, and the health of the store and the services.
 
 import { count, NONE, plural } from "../format.ts";
-import { worstFirst } from "../mesh/health.ts";
+import { coreRegions, worstFirst } from "../mesh/health.ts";
 import type { Mesh } from "../mesh/types.ts";
 import { Badge, Card, Table, useFilter } from "../parts/basics.tsx";
 
@@ -67,7 +67,7 @@ function Services({ mesh }: { mesh: Mesh }) {
       )
     );
   };
-  const regions = Object.fromEntries(mesh.regions.map(({ name }) => [name, cell(name)]));
+  const regions = Object.fromEntries(coreRegions(mesh).map((name) => [name, cell(name)]));
   return (
     <Card title="Services" aside={<span class="soft">lag in log frames</span>}>
       <Table

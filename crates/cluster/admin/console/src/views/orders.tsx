@@ -2,6 +2,7 @@
 // conversation, which has no button elsewhere.
 
 import { formatTime } from "../format.ts";
+import { coreRegions } from "../mesh/health.ts";
 import { commands } from "../mesh/live.ts";
 import type { Mesh } from "../mesh/types.ts";
 import { title } from "../orders/kinds.ts";
@@ -44,7 +45,7 @@ function Move({ mesh }: { mesh: Mesh }) {
         <label>
           New home{" "}
           <select name="to">
-            {mesh.regions.map(({ name }) => (
+            {coreRegions(mesh).map((name) => (
               <option key={name}>{name}</option>
             ))}
           </select>
