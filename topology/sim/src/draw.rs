@@ -20,6 +20,7 @@ use crate::scenario::{Load, Scenario, with_edges, with_fence, with_log_retention
 
 /// The small world that most random scenarios use.
 const SMALL_WORLD: &str = include_str!("../worlds/explore.toml");
+const POINTS_OF_PRESENCE: &str = include_str!("../worlds/points-of-presence.toml");
 const FIVE_REGIONS: &str = include_str!("../worlds/five.toml");
 /// Duration of the load.
 const LOAD_MS: RangeInclusive<u64> = 10_000..=16_000;
@@ -120,12 +121,15 @@ pub fn from_seed(seed: u64) -> Scenario {
     draw(&world_of(seed), seed)
 }
 
-/// Returns the world of `seed`. One seed in 13 has five regions. Of the others, four in five use
-/// the small world, and the rest the built-in three-region world.
+/// Returns the world of `seed`. One seed in 13 has five regions, and one has points of presence. Of
+/// the others, four in five use the small world, and the rest the built-in three-region world.
 #[must_use]
 pub fn world_of(seed: u64) -> Arc<World> {
     if seed % 13 == 3 {
         return Arc::new(World::parse(FIVE_REGIONS).expect("the fixed seeds use this world"));
+    }
+    if seed.is_multiple_of(13) {
+        return world_with_points_of_presence();
     }
     // Use a separate generator, so that a seed's faults do not depend on how its world was chosen.
     let mut rng = SmallRng::seed_from_u64(!seed);
@@ -136,6 +140,13 @@ pub fn world_of(seed: u64) -> Arc<World> {
 #[must_use]
 pub fn small_world() -> Arc<World> {
     Arc::new(World::parse(SMALL_WORLD).expect("the exploration world is validated by a test"))
+}
+
+/// Returns the small world with two points of presence.
+#[must_use]
+pub fn world_with_points_of_presence() -> Arc<World> {
+    let world = World::parse(&[SMALL_WORLD, POINTS_OF_PRESENCE].concat());
+    Arc::new(world.expect("the fixed seeds use this world"))
 }
 
 /// Generates the load and one to six faults for `seed` in `world`. All faults end before the quiet

@@ -125,9 +125,10 @@ impl Workload {
         let serving: Vec<RegionId> = self.world.regions.iter().map(|region| region.id).collect();
         let mut regions = self.world.nearest_first(self.region, &serving);
         regions.retain(|region| self.world.edge_serves(*region, zone) == ServeDecision::Yes);
-        // Prefer regions inside the zone.
+        // Prefer regions inside the zone, and points of presence.
         regions.sort_by_key(|region| {
             !self.world.zone(zone).is_some_and(|zone| zone.regions.contains(region))
+                && !self.world.is_point_of_presence(*region)
         });
         let nodes = regions
             .iter()

@@ -388,3 +388,23 @@ fn the_ack_of_a_distant_sender_takes_one_round_trip() {
     let round_trips = outcome.clients.iter().map(|it| (it.latency[0].p50_ms / 200.0).round());
     assert_eq!(round_trips.collect::<Vec<_>>(), [1.0; 3], "{:?}", outcome.clients);
 }
+
+#[test]
+fn points_of_presence_that_are_cut_off_cause_no_takeover() {
+    let world = |_: &str| Ok(with_edges(&draw::world_with_points_of_presence(), 2));
+    let scenario = Scenario::parse(include_str!("isolated-edges.toml"), &world).unwrap();
+    let outcome = run_seed(&scenario, 1);
+    assert_passed(&outcome);
+    let isolated = outcome.timeline.iter().filter(|it| it.what.starts_with("no core is reachable"));
+    assert_eq!(isolated.count(), 4);
+    assert_eq!(outcome.counts.takeovers, 0);
+}
+
+#[test]
+#[ignore = "soak: simulator"]
+fn random_scenarios_pass_with_points_of_presence() {
+    assert_eq!(run_seed(&shipped("points-of-presence").unwrap(), 1).counts.takeovers, 0);
+    let first = std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let draw = |seed| draw::draw(&draw::world_with_points_of_presence(), seed);
+    assert_seeds_pass(first..=first + 29, None, draw);
+}

@@ -6,7 +6,7 @@ use topology::World;
 use super::Scenario;
 
 /// The name and TOML text of each scenario, in the recommended reading order.
-pub const SHIPPED: [(&str, &str); 17] = [
+pub const SHIPPED: [(&str, &str); 18] = [
     ("region-loss", include_str!("../../scenarios/region-loss.toml")),
     ("region-failover", include_str!("../../scenarios/region-failover.toml")),
     ("region-drain", include_str!("../../scenarios/region-drain.toml")),
@@ -24,6 +24,7 @@ pub const SHIPPED: [(&str, &str); 17] = [
     ("wrong-clock", include_str!("../../scenarios/wrong-clock.toml")),
     ("timed-leases", include_str!("../../scenarios/timed-leases.toml")),
     ("edge-storm", include_str!("../../scenarios/edge-storm.toml")),
+    ("points-of-presence", include_str!("../../scenarios/points-of-presence.toml")),
     ("rolling-restart", include_str!("../../scenarios/rolling-restart.toml")),
     ("bad-disk", include_str!("../../scenarios/bad-disk.toml")),
     ("weather", include_str!("../../scenarios/weather.toml")),

@@ -3,7 +3,7 @@
 
 use rand::Rng;
 use rand::seq::IndexedRandom as _;
-use topology::World;
+use topology::{ServeDecision, World};
 use wire::{Durability, RegionId, TenantId, UserId};
 
 use super::user;
@@ -76,11 +76,14 @@ impl Population {
 }
 
 /// Creates `clients` users per region, assigned round-robin to the tenants whose zone includes the
-/// region.
+/// region or, at a point of presence, allows transit.
 fn writers(world: &World, clients: u16) -> Vec<SimUser> {
     let mut writers = Vec::new();
     for region in &world.regions {
         let local = world.tenants.iter().filter(|tenant| {
+            if region.is_point_of_presence() {
+                return world.edge_serves(region.id, tenant.zone) == ServeDecision::Yes;
+            }
             world.zone(tenant.zone).is_some_and(|zone| zone.regions.contains(&region.id))
         });
         let local: Vec<&TenantId> = local.map(|tenant| &tenant.id).collect();
