@@ -125,11 +125,10 @@ impl Decider {
     /// Reads [wait](super::held_reads) only for messages, so other changes are not eligible.
     fn send_provisional_ack(&self, entry: &mut Entry, to: &ReplyTo, outcome: &Outcome) {
         let peer = to.outbox.peer();
-        let voter = || self.world.feed_region(&self.shard, self.region, peer.region);
         if let (Ok(Answer::Ack(ack)), Some(slot)) = (outcome, entry.last_slot)
             && !ack.duplicate
             && peer.role == NodeRole::Edge
-            && self.collector.as_ref().is_some_and(|it| it.acks_early_in(voter()))
+            && self.collector.as_ref().is_some_and(|it| it.acks_early_in(peer.region))
         {
             entry.provisional_seq = ack.seq;
             to.outbox.provisional(to.rid, Position { epoch: self.epoch, slot }, ack.clone());

@@ -2,8 +2,8 @@
 //! docs/internals/design-rules.md).
 //!
 //! The owner sends a provisional ack when it has ordered a message. The edge releases it once the
-//! shard's voter in its feed region reports the frame as committed. The owner's reply follows in
-//! any case, so a failure here costs only time.
+//! shard's voter in this region reports the frame as committed. The owner's reply follows in any
+//! case, so a failure here costs only time.
 
 use std::sync::Arc;
 use std::time::Duration;

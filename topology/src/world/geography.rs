@@ -39,7 +39,7 @@ impl World {
         sorted
     }
 
-    /// Returns the region whose core may relay a shard's feed and commits to the edges of `edge`.
+    /// Returns the region whose core may relay a shard's feed to the edges of `edge`.
     /// That is the edge's own region, unless it is a point of presence.
     ///
     /// With a majority of two, a voter knows that a message is committed as soon as it arrives. A
