@@ -1,7 +1,7 @@
 //! Tests of regions that have edges only.
 
 use futures_util::future::join_all;
-use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::mesh::{Mesh, assert_fails, small_world};
 use hearth_stories::mqtt::{Connect, Mqtt};
 use hearth_stories::socket::Socket;
 use hearth_stories::user::User;
@@ -85,6 +85,7 @@ async fn a_point_of_presence_can_be_killed_drained_and_removed() {
         until_readiness(&mesh, CITY, 200).await;
         assert_eq!(ann.send(&group, verb).await, seq);
     }
+    assert_fails(mesh.command(&["region", "failover", CITY]), "is a point of presence").await;
     mesh.stop();
     std::fs::write(mesh.dir().join("world.toml"), small_world()).unwrap();
     mesh.start();

@@ -179,6 +179,9 @@ fn failover_status(
         Err(FailoverError::WouldLose { shards, .. }) => {
             (false, FailoverReport { zones: vec![], planned: false, shards })
         }
+        Err(FailoverError::NothingToDo { .. }) if world.is_point_of_presence(region) => {
+            bail!("{} is a point of presence, which has no shards", world.region_name(region))
+        }
         Err(error) => return Err(error.into()),
     };
     let shards = shards.into_iter().map(|estimate| FailoverShard {

@@ -173,11 +173,12 @@ fn check_peers(
         identity.lifetime_s(),
     ));
     let prober = Arc::new(Prober::new(core.clone(), identity, resources.net(core.region), source)?);
-    // This covers every node and every pair of regions. All pairs of nodes could overload the one
-    // machine that they share.
+    // This covers every node and every region's link to each region with cores. All pairs of nodes
+    // could overload the one machine that they share.
     let is_probed = |peer: &NodeId| {
         let is_counterpart = peer.role == core.role && peer.name == core.name;
-        if is_counterpart { peer.region != core.region } else { peer.region == core.region }
+        let is_remote = peer.region != core.region;
+        is_counterpart == is_remote || resources.world.is_point_of_presence(peer.region)
     };
     for peer in resources.world.nodes().into_iter().filter(is_probed) {
         let address = std::future::ready(Ok(vec![resources.ports.mesh(&peer)]));

@@ -4,7 +4,7 @@
 use ::telemetry::requests::{ADMIN, CORE, HTTP, MQTT, SERVICE, STORE, WEBSOCKET};
 
 use super::labels::Values::{
-    self, AllZones, Edges, Fixed, Operations, OwnRegions, Regions, Shards, Startup, Tenants,
+    self, AllZones, Edges, Fixed, Homes, Operations, OwnRegions, Regions, Shards, Startup, Tenants,
     ZoneIds, Zones,
 };
 use super::labels::{
@@ -71,7 +71,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_disconnects_total", Counter, Edge, &[("reason", Fixed(&["client", "server", "lost"]))], "WebSocket sessions that were closed by the client, closed by the server, or lost"),
     ("hearth_disk_free_bytes", Gauge, Core, &[], "Available space on the file system of the data or services directory"),
     ("hearth_disk_size_bytes", Gauge, Core, &[], "Size of the file system of the data or services directory; 0 if there is no such directory"),
-    ("hearth_edge_ack_seconds", Histogram, Edge, &[("home", Regions)], "Time from receiving a message at this edge to its acknowledgement, by home region"),
+    ("hearth_edge_ack_seconds", Histogram, Edge, &[("home", Homes)], "Time from receiving a message at this edge to its acknowledgement, by home region"),
     ("hearth_edge_auth_failures_total", Counter, Edge, &[("code", Fixed(&["unauthenticated", "token_expired", "forbidden", "overloaded", "internal"]))], "Tokens rejected, by error code"),
     ("hearth_edge_closes_total", Counter, Edge, &[("code", Fixed(&["1001", "1002", "1003", "1007", "1008", "1009", "4001", "4003", "4008", "4030"]))], "Sessions closed by the edge, by close code"),
     ("hearth_edge_connection_timeouts_total", Counter, Edge, &[("kind", Fixed(&["head", "idle", "write", "unauthenticated"]))], "Connections closed by a timeout, by kind"),
@@ -79,7 +79,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_edge_connections_rejected_total", Counter, Edge, &[("reason", Fixed(&["address", "unauthenticated", "proxy"]))], "Connections rejected, by reason"),
     ("hearth_edge_conversation_moves_total", Counter, Edge, &[], "Conversation moves that this edge has followed"),
     ("hearth_edge_erasure_poll_failures_total", Counter, Edge, &[], "Failed polls for a tenant's erased users; the previous list stays in effect"),
-    ("hearth_edge_feed_latency_seconds", Histogram, Edge, &[("home", Regions)], "Time from sequencing a message to its arrival at this edge, by home region"),
+    ("hearth_edge_feed_latency_seconds", Histogram, Edge, &[("home", Homes)], "Time from sequencing a message to its arrival at this edge, by home region"),
     ("hearth_edge_forks_total", Counter, Edge, &[], "Conversations resynchronized to clients because their history diverged after a region failure"),
     ("hearth_edge_handshakes_deferred_total", Counter, Edge, &[], "Sessions rejected with a retry time because too many were starting at once"),
     ("hearth_edge_home_unavailable_total", Counter, Edge, &[], "Requests that timed out waiting for the conversation's home"),
@@ -187,7 +187,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_shards_claiming", Gauge, Core, &[("zone", Zones)], "Shards that this core is claiming"),
     ("hearth_shards_configured", Gauge, Core, &[("zone", Zones)], "Shards that the zone has in all of its regions"),
     ("hearth_shards_served", Gauge, Core, &[("zone", Zones)], "Shards that this core serves"),
-    ("hearth_shards_stalled", Gauge, Core, &[("home", Regions)], "Shards on this core whose writes have been waiting for about 10 s or longer, by home region"),
+    ("hearth_shards_stalled", Gauge, Core, &[("home", Homes)], "Shards on this core whose writes have been waiting for about 10 s or longer, by home region"),
     ("hearth_signals_shed_total", Counter, All, &[], "Signals, such as typing indicators, dropped under load"),
     ("hearth_spans_total", Counter, All, &[("outcome", Fixed(&["exported", "failed", "dropped"]))], "Trace spans, by the outcome of their export"),
     ("hearth_started", Gauge, All, &[], "1 once this node has opened its store and its mesh endpoint, otherwise 0"),

@@ -97,6 +97,8 @@ pub(super) enum Values {
     Fixed(&'static [&'static str]),
     Operations(&'static EntryPoint),
     Regions,
+    /// The regions that have cores.
+    Homes,
     /// The regions of this process's nodes.
     OwnRegions,
     AllZones,
@@ -123,6 +125,7 @@ impl Values {
             Self::Fixed(values) => strings(values.iter()),
             Self::Operations(entry_point) => strings(entry_point.operations.iter()),
             Self::Regions => strings(regions.map(|region| &region.name)),
+            Self::Homes => strings(world.core_regions().map(|region| &region.name)),
             Self::OwnRegions => strings(regions.filter(|it| is_own(&it.id)).map(|it| &it.name)),
             Self::AllZones => strings(world.zones.iter().map(|zone| &zone.name)),
             Self::Zones => strings(zones.map(|zone| &zone.name)),
