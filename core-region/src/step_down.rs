@@ -228,7 +228,8 @@ impl StepDown {
     /// Cores of other regions count as remote, or all other cores if there is only one region.
     fn record_trouble(&self, history: &mut History) {
         let (me, membership) = (self.mesh.node(), self.mesh.membership().borrow().clone());
-        let is_apart = |node: &NodeId| node.region != me.region || self.world.regions.len() == 1;
+        let is_only_region = self.world.core_regions().count() == 1;
+        let is_apart = |node: &NodeId| node.region != me.region || is_only_region;
         history.on_trouble(membership, |it| it.role == NodeRole::Core && it != me && is_apart(it));
     }
 

@@ -18,6 +18,10 @@ pub(crate) fn declare(world: &World, nodes: &[NodeId]) {
     admin::telemetry::declare(world, nodes);
     metrics::gauge!("hearth_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1);
     drop(certificate_expiry("mesh"));
+    for region in &world.regions {
+        metrics::gauge!("hearth_region_point_of_presence", "region" => region.name.clone())
+            .set(u8::from(region.is_point_of_presence()));
+    }
     if nodes.iter().any(|node| node.role == NodeRole::Edge) {
         // A zone without Redis has an in-memory cache, which cannot fail.
         for zone in &world.zones {
@@ -132,7 +136,7 @@ pub(crate) fn set_stalls(world: &World, nodes: &[Node]) {
         let Component::Core(core) = &node.component else { continue };
         homes.extend(stalled_shards(&core.status()).map(|(shard, _)| world.serving_home(&shard)));
     }
-    for region in &world.regions {
+    for region in world.core_regions() {
         let stalled = homes.iter().filter(|home| **home == region.id).count();
         metrics::gauge!("hearth_shards_stalled", "home" => region.name.clone()).set(stalled as f64);
     }

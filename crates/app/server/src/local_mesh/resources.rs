@@ -54,9 +54,8 @@ pub(super) struct Resources {
     /// Each region's handle on `store`, with the keys of its own zones.
     unlocked: BTreeMap<RegionId, Arc<dyn Store>>,
     pub(super) conditions: Conditions,
-    /// The edges that currently accept clients, with their URLs. Other edges redirect the clients
-    /// that they may not serve to these.
-    pub(super) open_edges: Mutex<BTreeMap<NodeId, String>>,
+    /// The edges that are running and not draining. Other edges redirect clients to these.
+    pub(super) open_edges: Mutex<BTreeMap<NodeId, edge::Edge>>,
     /// The certificates of `--tls`.
     pub(super) certificates: Option<Certificates>,
     identities: BTreeMap<NodeId, Identity>,
@@ -207,7 +206,7 @@ impl Resources {
     /// Fails if a key is wrong or missing.
     pub(super) async fn unlock(&mut self) -> anyhow::Result<()> {
         let (world, store) = (&self.world, &self.store);
-        for region in &world.regions {
+        for region in world.core_regions() {
             let unlocked = kms::unlock(store.store(region.id), world, region.id, &self.kms).await?;
             self.unlocked.insert(region.id, unlocked);
         }
@@ -216,7 +215,7 @@ impl Resources {
 
     /// Returns the store as the nodes of a region use it.
     pub(super) fn region_store(&self, region: RegionId) -> Arc<dyn Store> {
-        self.unlocked.get(&region).expect("every region was unlocked at startup").clone()
+        self.unlocked.get(&region).expect("every region with cores was unlocked at startup").clone()
     }
 
     /// Returns the services of a core. Their files are stored in the directory of its region.
@@ -286,7 +285,8 @@ impl Resources {
     /// Returns the edges that currently accept clients.
     pub(super) fn edges_open(&self) -> Vec<(RegionId, String)> {
         let open = self.open_edges.lock();
-        open.iter().map(|(node, url)| (node.region, url.clone())).collect()
+        let serving = open.iter().filter(|(_, edge)| !edge.is_isolated());
+        serving.map(|(node, _)| (node.region, self.edge_url(node))).collect()
     }
 }
 
@@ -317,7 +317,7 @@ fn for_each_pair(world: &World, mut f: impl FnMut(RegionId, RegionId, Duration, 
 }
 
 pub(super) fn store_options(dir: &Path, world: &World) -> EmbeddedOptions {
-    let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
+    let regions = world.core_regions().map(|region| (region.id, region.name.clone())).collect();
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     EmbeddedOptions::new(dir, regions, zones)
 }
