@@ -8,7 +8,7 @@
 //! | request | response |
 //! |---|---|
 //! | `GET /v1/regions` | 200, `[RegionStatus]`, in world file order |
-//! | `POST /v1/regions/{name}/kill`, `/restore`, `/drain` | 200, the resulting [`RegionStatus`] |
+//! | `POST /v1/regions/{name}/kill`, `/kill-silently`, `/restore`, `/drain` | 200, the resulting [`RegionStatus`] |
 //! | `POST /v1/regions/{name}/failover?accept_loss=BOOL`, `/failback` | 200, [`FailoverStatus`], once its shards are served |
 //! | `POST /v1/sessions/end?tenant=&user=` | 200, [`EndedSessions`], summed over all running edges |
 //! | `POST /v1/conversations/{id}/move/{region}` | 200, [`MoveStatus`], once it is served there |

@@ -49,6 +49,8 @@ pub enum AdminCommand {
     CopyFiles(ZoneId),
     /// Simulates a crash. Local mesh only.
     Kill(Target),
+    /// Like `Kill`, but the region's edges leave their sockets open. Local mesh only.
+    KillSilently(RegionId),
     /// Restarts killed or drained nodes. Local mesh only.
     Restore(Target),
     /// Drops direct traffic between two regions. Local mesh only.

@@ -29,8 +29,17 @@ pub(crate) enum RegionCommand {
     },
     /// Simulate a crash of a region in the local mesh: stop its nodes and store replica
     /// immediately, even during a write
-    #[command(after_help = "Example:\n  hearth region kill eu-west")]
-    Kill(RegionName),
+    #[command(
+        after_help = "Examples:\n  hearth region kill eu-west\n  hearth region kill eu-west --silent"
+    )]
+    Kill {
+        #[command(flatten)]
+        named: RegionName,
+        /// Keep the edges' sockets open without responding, as in a real outage. New connections
+        /// hang until the region is restored
+        #[arg(long)]
+        silent: bool,
+    },
     /// Restart a killed or drained region and let it catch up
     #[command(after_help = "Example:\n  hearth region restore eu-west")]
     Restore(RegionName),
@@ -166,7 +175,9 @@ fn node_name(text: &str) -> Result<String, &'static str> {
 pub(crate) async fn region(command: RegionCommand) -> anyhow::Result<()> {
     match command {
         RegionCommand::Status { name, common } => status(name.as_deref(), &common).await,
-        RegionCommand::Kill(named) => change(&named, "kill", "killed").await,
+        RegionCommand::Kill { named, silent } => {
+            change(&named, if silent { "kill-silently" } else { "kill" }, "killed").await
+        }
         RegionCommand::Restore(named) => change(&named, "restore", "restored").await,
         RegionCommand::Drain(named) => change(&named, "drain", "drained").await,
         RegionCommand::Failover(args) => {

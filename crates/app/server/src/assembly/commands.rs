@@ -52,6 +52,7 @@ impl Node {
             | AdminCommand::AccountCode { .. }
             | AdminCommand::CopyFiles(_)
             | AdminCommand::Kill(_)
+            | AdminCommand::KillSilently(_)
             | AdminCommand::Restore(_)
             | AdminCommand::Cut(..)
             | AdminCommand::Heal(..) => bail!("a node cannot execute {command:?} by itself"),

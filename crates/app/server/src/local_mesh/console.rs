@@ -91,10 +91,13 @@ impl LocalWorld {
             async move { core.execute(&world, &command).await }
         };
         match command {
-            AdminCommand::Kill(_) | AdminCommand::Cut(..) if self.resources.site.is_some() => {
+            AdminCommand::Kill(_) | AdminCommand::KillSilently(_) | AdminCommand::Cut(..)
+                if self.resources.site.is_some() =>
+            {
                 bail!("a server with --url simulates no failures: rehearse them in a demo")
             }
-            AdminCommand::Kill(Target::Region(id)) => self.region_by_id(*id)?.kill().await?,
+            AdminCommand::Kill(Target::Region(id)) => self.region_by_id(*id)?.kill(false).await?,
+            AdminCommand::KillSilently(id) => self.region_by_id(*id)?.kill(true).await?,
             AdminCommand::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,
             AdminCommand::Restore(Target::Region(id)) => self.region_by_id(*id)?.restore().await?,
             AdminCommand::Restore(Target::Node(id)) => self.region_of(id)?.restore_node(id).await?,

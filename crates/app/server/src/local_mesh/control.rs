@@ -93,11 +93,12 @@ async fn change_region(
     let target = Target::Region(region.id);
     let command = match verb.as_str() {
         "kill" => AdminCommand::Kill(target),
+        "kill-silently" => AdminCommand::KillSilently(region.id),
         "restore" => AdminCommand::Restore(target),
         "drain" => AdminCommand::Drain(target),
         _ => {
             return Err(Problem::conflict(format!(
-                "cannot {verb} a region; valid actions: kill, restore, drain"
+                "cannot {verb} a region; valid actions: kill, kill-silently, restore, drain"
             )));
         }
     };

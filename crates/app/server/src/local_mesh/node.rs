@@ -2,6 +2,7 @@
 //! kills the node.
 
 use std::sync::Arc;
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
@@ -30,6 +31,9 @@ const STOP_WAIT: Duration = Duration::from_secs(5);
 pub(super) struct RunningNode {
     pub(super) node: Node,
     pub(super) recorder: Arc<Recorder>,
+    /// Each blocks a thread of a frozen node. Declared first, because the runtime waits for its
+    /// threads when it is dropped.
+    blockers: Vec<SyncSender<()>>,
     runtime: Option<Runtime>,
     resources: Arc<Resources>,
 }
@@ -66,7 +70,8 @@ impl RunningNode {
         }
         runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
         let resources = Arc::clone(resources);
-        let running = Self { node, recorder, runtime: Some(runtime), resources };
+        let running =
+            Self { node, recorder, blockers: Vec::new(), runtime: Some(runtime), resources };
         running.start_redirects();
         Ok(running)
     }
@@ -93,10 +98,25 @@ impl RunningNode {
         })
     }
 
+    /// Cuts the node off from the mesh and blocks all its threads, so that its sockets stay open but
+    /// are never read. Only [`Self::kill`] may follow. Blocks, like `start`.
+    pub(super) fn freeze(&mut self) {
+        self.stop_redirects();
+        for _ in 0..self.node.runtime.metrics().num_workers() {
+            let (blocker, blocked) = sync_channel(0);
+            self.node.runtime.spawn(async move { while blocked.recv().is_ok() {} });
+            // The channel has no buffer, so this returns once the task occupies a thread.
+            _ = blocker.send(());
+            self.blockers.push(blocker);
+        }
+        self.node.mesh.crash();
+    }
+
     /// Drops the node's tasks and sockets abruptly, like a process crash. Blocks, like `start`.
     pub(super) fn kill(mut self) {
         self.stop_redirects();
         self.node.mesh.crash();
+        self.blockers.clear();
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(KILL_WAIT);
         }

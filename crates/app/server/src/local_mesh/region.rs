@@ -43,11 +43,14 @@ pub(super) struct Region {
 struct Inner {
     state: RegionState,
     nodes: Vec<RunningNode>,
+    /// The edges of a region that was killed silently. They still hold their sockets.
+    frozen: Vec<RunningNode>,
 }
 
 impl Region {
     pub(super) fn new(resources: &Arc<Resources>, id: RegionId, info: LocalRegion) -> Self {
-        let inner = Mutex::new(Inner { state: RegionState::Killed, nodes: Vec::new() });
+        let inner =
+            Mutex::new(Inner { state: RegionState::Killed, nodes: Vec::new(), frozen: Vec::new() });
         Self {
             id,
             info,
@@ -74,28 +77,43 @@ impl Region {
     }
 
     /// Simulates a crash: stops all nodes, their sockets and the replica immediately, even during a
-    /// write.
+    /// write. If `is_silent`, the edges' sockets stay open until the region is restored.
     ///
     /// # Errors
     /// Fails if the region is already killed.
-    pub(super) async fn kill(self: &Arc<Self>) -> anyhow::Result<()> {
+    pub(super) async fn kill(self: &Arc<Self>, is_silent: bool) -> anyhow::Result<()> {
         // Do not lock `changing`: a crash does not wait for a drain to finish.
         let _ports = self.ports.lock().await;
         if self.inner().state == RegionState::Killed {
             bail!("region {} is already killed; restore it first", self.info.name);
         }
-        self.kill_all().await
+        self.kill_all(is_silent).await
     }
 
-    async fn kill_all(&self) -> anyhow::Result<()> {
-        let nodes = {
+    async fn kill_all(&self, is_silent: bool) -> anyhow::Result<()> {
+        let mut nodes = {
             let mut inner = self.inner();
             inner.state = RegionState::Killed;
             std::mem::take(&mut inner.nodes)
         };
         self.resources.store.kill(self.id);
-        blocking(move || {
+        let frozen = blocking(move || {
+            let stays = |it: &mut RunningNode| is_silent && it.node.id.role == NodeRole::Edge;
+            let mut frozen: Vec<_> = nodes.extract_if(.., stays).collect();
+            frozen.iter_mut().for_each(RunningNode::freeze);
             for_each_in_parallel(nodes, RunningNode::kill);
+            anyhow::Ok(frozen)
+        })
+        .await?;
+        self.inner().frozen = frozen;
+        Ok(())
+    }
+
+    /// Closes the sockets that a silent kill has left open.
+    async fn kill_frozen(&self) -> anyhow::Result<()> {
+        let frozen = std::mem::take(&mut self.inner().frozen);
+        blocking(move || {
+            for_each_in_parallel(frozen, RunningNode::kill);
             Ok(())
         })
         .await
@@ -114,6 +132,7 @@ impl Region {
                 bail!("region {} is {state}; nothing to restore", self.info.name)
             }
             RegionState::Killed => {
+                self.kill_frozen().await?;
                 self.resources
                     .store
                     .restore(self.id)
@@ -126,7 +145,7 @@ impl Region {
         let started = blocking(move || this.start()).await;
         if started.is_err() {
             // Release the ports of the nodes that did start, so that the command can be repeated.
-            self.kill_all().await?;
+            self.kill_all(false).await?;
         }
         started
     }
@@ -192,6 +211,7 @@ impl Region {
     /// # Errors
     /// Fails if the blocking task panics.
     pub(super) async fn stop(&self) -> anyhow::Result<()> {
+        self.kill_frozen().await?;
         self.stop_edges().await?;
         let cores = std::mem::take(&mut self.inner().nodes);
         blocking(move || {

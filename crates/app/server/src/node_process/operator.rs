@@ -117,6 +117,7 @@ impl Process {
             AdminCommand::CopyFiles(zone) => return self.shared.file_copies.poll(node, *zone),
             AdminCommand::Residency => return Box::pin(self.residency(node)).await,
             AdminCommand::Kill(_)
+            | AdminCommand::KillSilently(_)
             | AdminCommand::Restore(_)
             | AdminCommand::Cut(..)
             | AdminCommand::Heal(..) => {

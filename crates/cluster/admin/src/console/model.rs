@@ -126,6 +126,9 @@ impl Model<'_> {
                 next.change_nodes(target, &[Active, Leaving], Down);
                 next.change_replicas(target, false);
             }
+            AdminCommand::KillSilently(region) => {
+                return self.after(&AdminCommand::Kill(Target::Region(*region)));
+            }
             AdminCommand::Restore(target) => {
                 next.change_nodes(target, &[Leaving, Down], Active);
                 next.change_replicas(target, true);

@@ -77,6 +77,7 @@ impl Request {
             AdminCommand::Drain(target) => on("drain", target),
             AdminCommand::Undrain(target) => on("undrain", target),
             AdminCommand::Kill(target) => on("kill", target),
+            AdminCommand::KillSilently(region) => in_region("kill", region),
             AdminCommand::Restore(target) => on("restore", target),
             AdminCommand::Failover { region, accept_loss } => {
                 Self { accept_loss: *accept_loss, ..in_region("failover", region) }
