@@ -49,16 +49,28 @@ impl World {
             return link.delay_ms;
         }
         match (self.any_region(a), self.any_region(b)) {
-            (Some(a), Some(b)) => great_circle_km(a, b) * DETOUR / FIBRE_KM_PER_MS,
+            (Some(a), Some(b)) => estimated_delay_ms(a, b.lat, b.lon),
             _ => 0.0,
         }
     }
 }
 
+impl Region {
+    /// Returns the one-way delay from a place, as estimated from its coordinates in degrees.
+    #[must_use]
+    pub fn delay_from(&self, lat: f64, lon: f64) -> Duration {
+        Duration::from_secs_f64(estimated_delay_ms(self, lat, lon) / 1000.0)
+    }
+}
+
+fn estimated_delay_ms(region: &Region, lat: f64, lon: f64) -> f64 {
+    great_circle_km(region, lat, lon) * DETOUR / FIBRE_KM_PER_MS
+}
+
 /// Returns the great-circle distance in kilometres, using the haversine formula.
-fn great_circle_km(a: &Region, b: &Region) -> f64 {
+fn great_circle_km(a: &Region, lat: f64, lon: f64) -> f64 {
     let haversine = |from: f64, to: f64| ((to - from).to_radians() / 2.0).sin().powi(2);
-    let h = haversine(a.lat, b.lat)
-        + a.lat.to_radians().cos() * b.lat.to_radians().cos() * haversine(a.lon, b.lon);
+    let h = haversine(a.lat, lat)
+        + a.lat.to_radians().cos() * lat.to_radians().cos() * haversine(a.lon, lon);
     2.0 * EARTH_KM * h.sqrt().min(1.0).asin()
 }

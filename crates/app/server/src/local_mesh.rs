@@ -13,6 +13,7 @@ mod acme;
 pub(crate) mod backups;
 mod banner;
 mod certificates;
+mod city;
 mod console;
 mod control;
 mod copies;
@@ -53,6 +54,7 @@ use store::embedded::{Finding, OpenReport};
 use tasks::{Signal, Signals, Tasks};
 use wire::{NodeId, NodeRole, RegionId};
 
+use self::city::City;
 use self::data::Data;
 use self::first_run::Setup;
 use self::region::Region;
@@ -96,6 +98,9 @@ pub struct Options {
     /// Simulate the world's inter-region latency on mesh links and store replication
     #[arg(long)]
     wan: bool,
+    /// Place all clients in a city: delay their connections by the distance to each edge
+    #[arg(long, requires = "wan", conflicts_with = "url")]
+    city: Option<City>,
     /// Serve clients over TLS with a certificate from a local CA. The path of the CA certificate is
     /// printed at startup, and other hearth commands trust it automatically
     #[arg(long)]
@@ -260,6 +265,7 @@ fn open(
         world_file: options.world.as_deref(),
         site,
         wan: *wan,
+        city: options.city,
         tls: *tls,
         dev_login: options.dev_login || !(has_sign_in || options.no_dev_login),
         accept_loss,

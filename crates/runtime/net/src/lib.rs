@@ -11,6 +11,7 @@
 //! | [`udp`] | [`Udp`]: an OS socket that the mesh may drive with segmentation offload, or a [`VirtualUdp`] |
 //! | [`conditions`] | partitions, delays and packet loss between regions, adjustable at run time |
 //! | [`conditioned`] | a [`Net`] that applies those conditions |
+//! | [`DistantClients`] | a [`Net`] that delays the TCP connections that it accepts |
 //!
 //! This crate does not depend on quinn's types and contains no access control.
 
@@ -23,6 +24,7 @@
 
 pub mod conditioned;
 pub mod conditions;
+mod distant;
 #[cfg(feature = "test-util")]
 mod memory;
 mod os;
@@ -35,6 +37,7 @@ use std::time::Duration;
 
 pub use conditioned::ConditionedNet;
 pub use conditions::{Conditions, Gate};
+pub use distant::DistantClients;
 #[cfg(feature = "test-util")]
 pub use memory::MemoryNet;
 pub use os::OsNet;

@@ -27,7 +27,7 @@ pub(super) fn print(
         return production(mesh, site, local, dir);
     }
     if mesh.resources.dev_login.is_some() {
-        pages(local)?;
+        pages(local, mesh.resources.city.is_some())?;
     } else {
         out::line("\n  Hearth is up. The development login is off; --dev-login enables it.")?;
     }
@@ -66,11 +66,13 @@ fn production(mesh: &LocalWorld, site: &Site, local: &LocalMesh, dir: &Path) -> 
 }
 
 /// Prints login URLs for two users, in the first and the last region.
-fn pages(local: &LocalMesh) -> io::Result<()> {
+fn pages(local: &LocalMesh, has_city: bool) -> io::Result<()> {
     out::line("\n  Hearth is up. To chat, open these URLs in two browser windows:\n")?;
     for (user, region) in [("ann", local.regions.first()), ("bob", local.regions.last())] {
         let Some(region) = region else { continue };
-        out::line(format_args!("    {}/#/login/{user}    {user} in {}", region.edge, region.name))?;
+        let place = if has_city { "moves to the nearest edge from" } else { "in" };
+        let (edge, name) = (&region.edge, &region.name);
+        out::line(format_args!("    {edge}/#/login/{user}    {user} {place} {name}"))?;
     }
     Ok(())
 }

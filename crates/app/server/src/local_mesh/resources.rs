@@ -11,7 +11,7 @@ use auth::{DevIssuer, StreamKey, Verifier};
 use control_api::discovery::LocalMesh;
 use kms::Kms;
 use mesh::Identity;
-use net::{ConditionedNet, Conditions, Net};
+use net::{ConditionedNet, Conditions, DistantClients, Net};
 use parking_lot::Mutex;
 use region_cache::{RedisOptions, RegionCache};
 use store::Store;
@@ -20,6 +20,7 @@ use topology::{Founding, World};
 use wire::{NodeId, NodeRole, RegionId, ZoneId};
 
 use super::certificates::{self, Certificates};
+use super::city::City;
 use super::data::{Data, Ports};
 use super::demo_app::DemoApp;
 use super::site::{self, Site};
@@ -65,6 +66,7 @@ pub(super) struct Resources {
     /// The Redis servers that hold this state instead, by zone.
     redis: BTreeMap<ZoneId, RedisOptions>,
     pub(super) wan: bool,
+    pub(super) city: Option<City>,
     pub(super) limits: UpLimits,
     pub(super) services: Services,
     /// Absolute path of the data directory.
@@ -111,6 +113,8 @@ pub(super) struct ResourceOptions<'a> {
     pub(super) site: Option<Arc<Site>>,
     /// Whether to simulate inter-region latency and packet loss.
     pub(super) wan: bool,
+    /// The simulated location of all clients.
+    pub(super) city: Option<City>,
     /// Whether edges serve clients over TLS.
     pub(super) tls: bool,
     /// Whether edges issue development tokens to local clients.
@@ -194,6 +198,7 @@ impl Resources {
             regional,
             redis,
             wan,
+            city: settings.city,
             limits,
             services,
             data_dir,
@@ -229,7 +234,11 @@ impl Resources {
 
     /// Returns the network for a region's nodes, with simulated latency, loss and cut links.
     pub(super) fn net(&self, region: RegionId) -> Arc<dyn Net> {
-        Arc::new(ConditionedNet::new(self.conditions.clone(), region.0, self.wan))
+        let net = Arc::new(ConditionedNet::new(self.conditions.clone(), region.0, self.wan));
+        match self.city.zip(self.world.region(region)) {
+            Some((city, region)) => Arc::new(DistantClients { net, delay: city.delay_to(region) }),
+            None => net,
+        }
     }
 
     /// Returns the state that the edges of `region` share. A zone's Redis is used only by regions
