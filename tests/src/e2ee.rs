@@ -70,6 +70,7 @@ impl Offline {
         let (edges, token) =
             (client::fixed(self.edges.clone()), client::fixed_token(self.token.clone()));
         Options {
+            discovery: false,
             dial_timeout: Duration::from_secs(30),
             http_timeout: HANG_TIMEOUT,
             ..Options::new(Arc::new(net::OsNet), edges, token)

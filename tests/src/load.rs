@@ -332,7 +332,7 @@ impl ClientFactory {
     fn options(&self, user: &str, region: usize) -> client::Options {
         let endpoints = client::fixed(self.edges(region).to_vec());
         let options = client::Options::new(Arc::new(net::OsNet), endpoints, self.tokens(user));
-        client::Options { trust: self.trust.clone(), ..options }
+        client::Options { trust: self.trust.clone(), discovery: false, ..options }
     }
 
     fn tokens(&self, user: &str) -> Arc<dyn Tokens> {

@@ -21,6 +21,7 @@ mod disk;
 mod doctor;
 mod drills;
 mod e2ee;
+mod edge_selection;
 mod endurance;
 mod fair_shares;
 mod faults;

@@ -52,7 +52,7 @@ impl TlsMesh {
     fn options(&self, user: &str, edge: usize, trust: Trust) -> Options {
         let (edges, token) = (vec![self.edge(edge)], self.mesh.token(user));
         let (edges, token) = (client::fixed(edges), client::fixed_token(token));
-        Options { trust, ..Options::new(Arc::new(net::OsNet), edges, token) }
+        Options { trust, discovery: false, ..Options::new(Arc::new(net::OsNet), edges, token) }
     }
 }
 

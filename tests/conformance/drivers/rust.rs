@@ -63,6 +63,7 @@ fn connect(command: &Value, tokens: watch::Receiver<String>) -> Client {
         device: DeviceId::new("driver-1").ok(),
         cursors: cursors.map(|(id, cursor)| (id.parse().unwrap(), field(cursor, "seq"))).collect(),
         position: field::<Option<_>>(command, "position").unwrap_or_default(),
+        discovery: false,
         dial_timeout: TIMEOUT,
         stall_max: TIMEOUT,
         silence_max: command["silence_ms"].as_u64().map_or(TIMEOUT, Duration::from_millis),

@@ -20,7 +20,9 @@ type Messages = BTreeMap<String, Vec<String>>;
 
 fn options(user: &User) -> Options {
     let (edges, token) = (vec![user.edge.clone()], user.token.clone());
-    Options::new(Arc::new(net::OsNet), client::fixed(edges), client::fixed_token(token))
+    let options =
+        Options::new(Arc::new(net::OsNet), client::fixed(edges), client::fixed_token(token));
+    Options { discovery: false, ..options }
 }
 
 /// An application that keeps a copy of its conversations, using only the events of the SDK.

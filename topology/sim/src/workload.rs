@@ -198,7 +198,7 @@ impl Workload {
         let tokens = self.tokens(tenant, user, &device());
         let options =
             client::Options::new(Arc::new(SimNet), self.rotated_edges(tenant, rotation), tokens);
-        client::Options { seed: Some(seed), ..options }
+        client::Options { seed: Some(seed), discovery: false, ..options }
     }
 
     /// Returns an HTTP client for this user that tries the nearest edge first.

@@ -11,7 +11,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use hearth_client::{Client, Event, Nearest, Options, SendError, Trust, fixed_token};
+use hearth_client::{Client, Event, Options, SendError, fixed, fixed_token};
 use tokio::fs;
 use wire::ConversationId;
 use wire::client::MessageContent;
@@ -27,9 +27,8 @@ async fn main() -> Outcome {
 
 pub(crate) async fn run(urls: String, token: String, file: PathBuf) -> Outcome {
     // The client discovers the other edges, and continues there if its own fails.
-    let seeds = urls.split(',').map(str::to_owned).collect();
-    let edges = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds);
-    let mut options = Options::new(Arc::new(net::OsNet), Arc::new(edges), fixed_token(token));
+    let edges = fixed(urls.split(',').map(str::to_owned).collect());
+    let mut options = Options::new(Arc::new(net::OsNet), edges, fixed_token(token));
     match fs::read(&file).await {
         Ok(json) => options.position = serde_json::from_slice(&json)?,
         Err(error) if error.kind() == ErrorKind::NotFound => {}

@@ -1,10 +1,11 @@
 //! A single connection attempt to one edge: token, DNS lookup, TCP, TLS, WebSocket upgrade and
-//! `hello`. The caller applies the timeout.
+//! `hello`.
 
 use std::time::Duration;
 
 use ::http::{HeaderValue, Request, header};
 use futures_util::StreamExt as _;
+use tokio::time::{Instant, timeout_at};
 use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, Message};
@@ -32,6 +33,28 @@ pub(crate) struct Session {
     pub(crate) identity: String,
 }
 
+/// A connection whose edge has accepted the upgrade.
+pub(crate) struct Upgraded {
+    url: String,
+    socket: WebSocketStream<net::Stream>,
+    identity: String,
+    deadline: Instant,
+}
+
+impl Upgraded {
+    pub(crate) async fn hello(self) -> Result<Session, DialError> {
+        let Self { url, mut socket, identity, deadline } = self;
+        match timeout_at(deadline, socket.next()).await {
+            Ok(Some(Ok(Message::Text(text)))) => match event::parse(&text) {
+                Ok((_, Event::Hello(hello))) => Ok(Session { url, socket, hello, identity }),
+                _ => Err(DialError::Unreachable("the first frame was not a hello".into())),
+            },
+            Ok(_) => Err(DialError::Unreachable("connection closed before the hello frame".into())),
+            Err(_) => Err(DialError::Unreachable("timed out waiting for the hello frame".into())),
+        }
+    }
+}
+
 /// An error from a connection attempt.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
@@ -48,26 +71,34 @@ pub(crate) enum DialError {
     },
 }
 
-pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Session, DialError> {
-    let identity = options.tokens.token().await?;
-    match dial_with(options, http, url, identity.clone()).await {
-        Err(DialError::Refused {
-            code: ErrorCode::Unauthenticated | ErrorCode::TokenExpired,
-            detail,
-            ..
-        }) if options.tokens.discard(&identity) => Err(DialError::Unreachable(detail)),
-        outcome => outcome,
-    }
+pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Upgraded, DialError> {
+    let deadline = Instant::now() + options.dial_timeout;
+    let attempt = async {
+        let identity = options.tokens.token().await?;
+        match upgrade(options, http, url, identity.clone()).await {
+            Ok(socket) => Ok(Upgraded { url: url.to_owned(), socket, identity, deadline }),
+            Err(DialError::Refused {
+                code: ErrorCode::Unauthenticated | ErrorCode::TokenExpired,
+                detail,
+                ..
+            }) if options.tokens.discard(&identity) => Err(DialError::Unreachable(detail)),
+            Err(error) => Err(error),
+        }
+    };
+    timeout_at(deadline, attempt).await.unwrap_or_else(|_| {
+        let timeout_ms = options.dial_timeout.as_millis();
+        Err(DialError::Unreachable(format!("no response within {timeout_ms} ms")))
+    })
 }
 
-async fn dial_with(
+async fn upgrade(
     options: &Options,
     http: &Http,
     url: &str,
     identity: String,
-) -> Result<Session, DialError> {
+) -> Result<WebSocketStream<net::Stream>, DialError> {
     let token = match &options.device {
-        None => identity.clone(),
+        None => identity,
         Some(device) => match http.stream_token(url, &identity, device.as_str()).await {
             Ok(token) => token,
             Err(CallResult::NoResponse(reason)) => return Err(DialError::Unreachable(reason)),
@@ -85,7 +116,7 @@ async fn dial_with(
         .write_buffer_size(BUFFER_BYTES)
         .max_message_size(Some(FRAME_BYTES))
         .max_frame_size(Some(FRAME_BYTES));
-    let (mut socket, _) = client_async_with_config(request, stream, Some(config)).await.map_err(
+    let (socket, _) = client_async_with_config(request, stream, Some(config)).await.map_err(
         |error| match error {
             tungstenite::Error::Http(response) => {
                 let retry_after = response
@@ -103,15 +134,7 @@ async fn dial_with(
             error => DialError::Unreachable(error.to_string()),
         },
     )?;
-    match socket.next().await {
-        Some(Ok(Message::Text(text))) => match event::parse(&text) {
-            Ok((_, Event::Hello(hello))) => {
-                Ok(Session { url: url.to_owned(), socket, hello, identity })
-            }
-            _ => Err(DialError::Unreachable("the first frame was not a hello".into())),
-        },
-        _ => Err(DialError::Unreachable("connection closed before the hello frame".into())),
-    }
+    Ok(socket)
 }
 
 fn upgrade_request(url: &str, token: &str) -> Result<Request<()>, DialError> {

@@ -14,6 +14,7 @@ pub trait Endpoints: Send + Sync + 'static {
 
     /// Waits until another edge is clearly better than `current` and returns its URL. The client
     /// then switches to that edge. The default implementation never completes. Must be cancel safe.
+    /// Not called with [`crate::Options::discovery`].
     async fn better_than(&self, current: &str) -> String {
         let _ = current;
         std::future::pending().await
@@ -59,7 +60,7 @@ where
     }
 }
 
-/// Returns a fixed list of edges, in order of preference.
+/// Returns a fixed list of edges, in order of preference. See also [`crate::Options::discovery`].
 #[must_use]
 pub fn fixed(edges: Vec<String>) -> Arc<dyn Endpoints> {
     Arc::new(move || std::future::ready(edges.clone()))

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngCore as _, SeedableRng as _};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use wire::client::MessageContent;
@@ -21,6 +21,7 @@ use self::connection::DeviceConnection;
 pub use self::stream::Events;
 use crate::e2ee::{Device, Parts};
 use crate::events::Queue;
+use crate::nearest::Nearest;
 use crate::presence::Presences;
 use crate::service::{Draft, Follows, Inputs, Receipts, Service, State, Typing};
 use crate::{Ack, Http, Options, SendError};
@@ -61,6 +62,10 @@ impl Client {
     pub fn connect(mut options: Options) -> (Self, Events) {
         let mut rng = rng(options.seed);
         let queue = Queue::new(options.event_messages);
+        let nearest = options.discovery.then(|| Arc::new(Nearest::new(&options, rng.random())));
+        if let Some(nearest) = &nearest {
+            options.endpoints = nearest.clone();
+        }
         let http = Http::new(&options);
         // This channel never fills up, because every message in it holds an outbox permit.
         let (drafts, drafts_rx) = mpsc::channel(options.outbox_messages.max(1));
@@ -95,8 +100,15 @@ impl Client {
                 cancel: done.clone(),
             })
         });
-        let service =
-            Service::new(options, http.clone(), queue.clone(), inputs, state_tx, service_rng);
+        let service = Service::new(
+            options,
+            http.clone(),
+            nearest,
+            queue.clone(),
+            inputs,
+            state_tx,
+            service_rng,
+        );
         let guard = done.clone().drop_guard();
         // `cancel` stops the task, and `done` signals its exit to `close`.
         tokio::spawn(async move {

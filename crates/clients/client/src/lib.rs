@@ -1,7 +1,7 @@
 //! The Rust SDK for Hearth: a client for one user on one device, with automatic failover between
 //! edges.
 //!
-//! A [`Client`] keeps one WebSocket open to one edge of the mesh. When the connection fails or the
+//! A [`Client`] keeps one WebSocket open to the nearest edge of the mesh. When the connection fails or the
 //! edge redirects it, the client connects to the next edge with jittered backoff. There it presents
 //! the previous session's ticket (`resume`), requests the events it missed, and resends
 //! unacknowledged messages unchanged. [`Events`] therefore yields the same stream as without the
@@ -13,11 +13,12 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`endpoint`] | sources of edge URLs and tokens, queried before every connection and before a token expires |
-//! | [`Nearest`] | discovers the edges of a mesh and sorts them by latency |
+//! | `nearest` | discovers the edges of a mesh and sorts them by latency |
 //! | [`Trust`] | the certificate authorities trusted for `https://` edges |
 //! | `handle` | [`Client`], the application's entry point |
 //! | `outbox` | unacknowledged messages, in order per conversation |
 //! | `rotation` | edge selection and reconnect backoff |
+//! | `dialer` | races connection attempts, also to replace a silent or distant edge |
 //! | `dial` | one connection attempt: lookup, TCP, token, upgrade, `hello` |
 //! | `service` | the task that owns the connection |
 //! | `order` | `seq` order per conversation: drops duplicates and repairs gaps |
@@ -52,6 +53,7 @@
 
 mod changes;
 mod dial;
+mod dialer;
 mod drafts;
 pub mod e2ee;
 pub mod endpoint;
@@ -76,7 +78,6 @@ pub use events::Event;
 pub use handle::{Client, Events, Pending};
 pub use http::{Http, HttpError};
 pub use login::Login;
-pub use nearest::Nearest;
 pub use options::{Options, Read};
 pub use position::Position;
 pub use send_error::SendError;

@@ -29,6 +29,9 @@ pub struct Options {
     pub trust: Trust,
     /// The source of edge URLs.
     pub endpoints: Arc<dyn Endpoints>,
+    /// Whether the client discovers the other edges of the mesh and moves to the nearest, which is
+    /// the default. Otherwise it uses only `endpoints`, in their order.
+    pub discovery: bool,
     /// The source of the user's identity tokens.
     pub tokens: Arc<dyn Tokens>,
     /// The device id to use if the token does not contain one. If set, the client fetches a stream
@@ -58,7 +61,8 @@ pub struct Options {
     /// Maximum number of unread message events. At the limit, incoming messages are dropped and
     /// requested from the edge again once there is room. Acknowledgements are still processed.
     pub event_messages: usize,
-    /// Timeout of one connection attempt, covering lookup, TCP, TLS, upgrade and `hello`.
+    /// Timeout of one connection attempt, covering lookup, TCP, TLS, upgrade and `hello`. If the
+    /// edge has not responded after a tenth of it, the next one is tried in parallel.
     pub dial_timeout: Duration,
     /// Initial upper bound of the random delay after a round in which every edge failed. The bound
     /// doubles after each further failed round.
@@ -66,7 +70,7 @@ pub struct Options {
     /// Maximum backoff delay.
     pub backoff_max: Duration,
     /// The client reconnects if the edge sends nothing for this long while an acknowledgement is
-    /// outstanding.
+    /// outstanding. After an eighth of it, other edges are tried in parallel.
     pub silence_max: Duration,
     /// The client switches edges if messages are pending and none is acknowledged for this long,
     /// even if the edge is responsive, because its whole region may be partitioned. The timeout
@@ -90,6 +94,7 @@ impl Options {
             net,
             trust: Trust::system(),
             endpoints,
+            discovery: true,
             tokens,
             device: None,
             keys: None,

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 use tokio::sync::{Notify, OwnedSemaphorePermit, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tokio_util::sync::CancellationToken;
 use wire::client::event::MessagePayload;
@@ -22,9 +22,11 @@ use wire::client::request::{Request, RequestBody};
 use wire::{ConversationId, ErrorCode};
 
 use crate::changes::ChangeOrder;
-use crate::dial::{DialError, Session, dial};
+use crate::dial::{DialError, Session};
+use crate::dialer::Dialer;
 use crate::events::{Event, Queue};
 use crate::http::{Http, should_retry};
+use crate::nearest::Nearest;
 use crate::order::MessageOrder;
 use crate::outbox::Outbox;
 use crate::position::FirstSession;
@@ -32,7 +34,7 @@ use crate::presence::Presences;
 use crate::rotation::Rotation;
 use crate::{Ack, Options, SendError};
 pub(crate) use receipts::Receipts;
-use session::SessionEnd;
+use session::{SessionEnd, Successor};
 
 /// Number of consecutive permanent rejections that stop the client. A single one may be a spurious
 /// error from an edge that is still starting.
@@ -146,8 +148,9 @@ impl Waiter {
 
 /// The connection task. Owns all state that outlives a session.
 pub(crate) struct Service {
-    options: Options,
+    options: Arc<Options>,
     http: Http,
+    dialer: Dialer,
     events: Arc<Queue>,
     inputs: Inputs,
     state: watch::Sender<State>,
@@ -156,6 +159,8 @@ pub(crate) struct Service {
     rejections: u32,
     /// Number of consecutive edges abandoned because no message was acknowledged through them.
     stalls: u32,
+    /// When a session last replaced one that had gone silent.
+    failed_over_at: Option<Instant>,
     next_id: u64,
     outbox: Outbox<Utf8Bytes, Waiter>,
     orders: BTreeMap<ConversationId, MessageOrder<Box<MessagePayload>>>,
@@ -182,6 +187,7 @@ impl Service {
     pub(crate) fn new(
         mut options: Options,
         http: Http,
+        nearest: Option<Arc<Nearest>>,
         events: Arc<Queue>,
         inputs: Inputs,
         state: watch::Sender<State>,
@@ -200,7 +206,9 @@ impl Service {
             |id: &ConversationId| Some((*id, ChangeOrder::restored(position.changes(*id)?)));
         let changes = orders.keys().filter_map(restore).collect();
         *events.position() = position;
+        let options = Arc::new(options);
         Self {
+            dialer: Dialer { options: options.clone(), http: http.clone(), nearest },
             rotation: Rotation::new(options.backoff_min, options.backoff_max),
             outbox: Outbox::new(options.window),
             options,
@@ -211,6 +219,7 @@ impl Service {
             rng,
             rejections: 0,
             stalls: 0,
+            failed_over_at: None,
             next_id: 0,
             orders,
             pending_syncs: BTreeSet::new(),
@@ -238,16 +247,29 @@ impl Service {
                 Ok(session) => session,
                 Err(why) => break why,
             };
-            if let Err(why) = self.run_session(session).await {
+            if let Err(why) = self.run_sessions(session).await {
                 break why;
             }
         };
         self.finish(&why);
     }
 
-    /// Runs one session until it ends. An error stops the client.
-    async fn run_session(&mut self, session: Session) -> Result<(), String> {
+    /// Runs a session and those that replace it. An error stops the client.
+    async fn run_sessions(&mut self, session: Session) -> Result<(), String> {
+        let mut next = Some(Successor { session, is_move: false });
+        while let Some(successor) = next {
+            next = self.run_session(successor).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs one session until it ends, and returns the one that has replaced it, if any.
+    async fn run_session(&mut self, next: Successor) -> Result<Option<Successor>, String> {
+        let Successor { session, is_move } = next;
         let (url, started) = (session.url.clone(), Instant::now());
+        if let Some(nearest) = &self.dialer.nearest {
+            nearest.ranking().on_session(&url, is_move, started);
+        }
         (self.rejections, self.expired_since) = (0, None);
         // An edge delays `hello` while a home is down.
         let age_ms = u64::try_from(self.created_at.elapsed().as_millis()).unwrap_or(0);
@@ -272,6 +294,17 @@ impl Service {
         let (why, not_before) = match end {
             SessionEnd::Closed => return Err("closed by the program".into()),
             SessionEnd::Final(why) => return Err(why),
+            SessionEnd::Replaced(next) => {
+                let why = if next.is_move {
+                    format!("switching to the closer edge {}", next.session.url)
+                } else {
+                    self.failed_over_at = Some(Instant::now());
+                    "the edge has gone silent".to_owned()
+                };
+                tracing::debug!(edge = %url, why, "session replaced");
+                self.emit(Event::Disconnected { why });
+                return Ok(Some(*next));
+            }
             SessionEnd::Lost(why) if is_stable => (why, Instant::now() + self.jitter()),
             // A session that is dropped right after it starts counts as a failed attempt.
             SessionEnd::Lost(why) => {
@@ -279,6 +312,9 @@ impl Service {
                 (why, Instant::now() + self.rotation.next_backoff(self.rng.random()))
             }
             SessionEnd::Stalled(why) => {
+                if let Some(nearest) = &self.dialer.nearest {
+                    nearest.ranking().on_stall(Instant::now());
+                }
                 self.rotation.avoid(&url);
                 (why, Instant::now() + self.jitter())
             }
@@ -292,7 +328,7 @@ impl Service {
         self.state.send_replace(State::Waiting { why });
         let cancel = self.inputs.cancel.clone();
         tokio::select! {
-            () = sleep_until(not_before) => Ok(()),
+            () = sleep_until(not_before) => Ok(None),
             () = cancel.cancelled() => Err("closed by the program".into()),
         }
     }
@@ -300,25 +336,14 @@ impl Service {
     /// Tries the edges in rounds until one accepts the connection. An error stops the client.
     async fn find_edge(&mut self) -> Result<Session, String> {
         loop {
-            let edges = self.options.endpoints.edges().await;
-            self.rotation.begin_round(edges);
+            let failures = match self.dialer.round(&mut self.rotation).await {
+                Ok(session) => return Ok(session),
+                Err(failures) => failures,
+            };
             let (mut why, mut pause) = ("no edge is known".to_owned(), Duration::ZERO);
-            while let Some(url) = self.rotation.next() {
-                let attempt = Box::pin(dial(&self.options, &self.http, &url));
-                match timeout(self.options.dial_timeout, attempt).await {
-                    Ok(Ok(session)) => return Ok(session),
-                    Ok(Err(error)) => {
-                        why = format!("{url}: {error}");
-                        pause = pause.max(self.handle_dial_error(&url, &error)?);
-                    }
-                    Err(_) => {
-                        why = format!(
-                            "{url}: no hello within {} ms",
-                            self.options.dial_timeout.as_millis()
-                        )
-                    }
-                }
-                tracing::debug!(edge = %url, why, "attempt failed");
+            for (url, error) in failures {
+                why = format!("{url}: {error}");
+                pause = pause.max(self.handle_dial_error(&url, &error)?);
             }
             // An edge under a connection surge assigns each client its own retry delay.
             let pause =
@@ -335,11 +360,15 @@ impl Service {
         let DialError::Refused { code, alternatives, retry_after, .. } = error else {
             return Ok(Duration::ZERO);
         };
-        self.rotation.suggest(url, alternatives);
         let grace = EXPIRED_GRACE[usize::from(self.ticket.is_some())];
         let stays_expired = *code == ErrorCode::TokenExpired
             && self.expired_since.get_or_insert_with(Instant::now).elapsed() >= grace;
-        if stays_expired || !should_retry(*code, alternatives) || *code == ErrorCode::WrongZone {
+        let is_final = match code {
+            // After a session, the zone's edges are known to exist, and are only unavailable.
+            ErrorCode::WrongZone => self.first_session.is_none(),
+            _ => stays_expired || !should_retry(*code, alternatives),
+        };
+        if is_final {
             self.rejections += 1;
             if self.rejections >= REJECTIONS_MAX {
                 return Err(format!("rejected by {url}: {error}"));

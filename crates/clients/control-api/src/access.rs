@@ -118,7 +118,7 @@ impl Access {
         })
     }
 
-    /// Returns SDK client options for a user, preferring the edges of `region`.
+    /// Returns SDK client options for a user, who stays in `region` while it is available.
     pub fn options(
         &self,
         user: &UserId,
@@ -127,7 +127,7 @@ impl Access {
     ) -> client::Options {
         let (net, edges) = (Arc::new(net::OsNet), self.edges_from(region));
         let options = client::Options::new(net, edges, self.tokens(user, device));
-        client::Options { trust: self.trust.clone(), ..options }
+        client::Options { trust: self.trust.clone(), discovery: false, ..options }
     }
 }
 

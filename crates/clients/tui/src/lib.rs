@@ -58,7 +58,7 @@ pub struct Options {
     /// User to sign in as. Any name works; users do not need to be registered
     #[arg(long, short, value_name = "USER")]
     user: UserId,
-    /// Region to connect to [default: the first region of the tenant's zone]
+    /// Region to connect to [default: the nearest, starting at the first of the tenant's zone]
     #[arg(long, short, value_name = "REGION")]
     region: Option<String>,
     /// The user's tenant [default: the first tenant]
@@ -123,6 +123,7 @@ async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
         ));
     }
     let mut client = access.options(&options.user, None, &region);
+    client.discovery = options.region.is_none();
     let is_interactive = std::io::stdin().is_terminal();
     model.prefers_encrypted = options.encrypted;
     model.requires_keys = options.encrypted || options.keys.is_some();

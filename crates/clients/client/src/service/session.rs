@@ -11,7 +11,7 @@ mod sync;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, Fuse, FusedFuture as _};
+use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::{BoxStream, SplitSink, SplitStream};
 use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -24,6 +24,7 @@ use wire::client::request::{Request, RequestBody};
 use self::liveness::Liveness;
 use self::sync::Syncs;
 use super::{Service, Session};
+use crate::dialer::Dialer;
 
 /// Maximum number of frames read before pending output is written.
 const READ_BATCH: usize = 64;
@@ -42,13 +43,29 @@ pub(super) enum SessionEnd {
     Lost(String),
     /// The edge is responsive, but no message is acknowledged through it.
     Stalled(String),
-    /// The edge redirected the client, or a closer edge was found.
+    /// Another session has been opened to replace this one.
+    Replaced(Box<Successor>),
+    /// The edge redirected the client.
     Redirected { reason: String, alternatives: Vec<String>, not_before: Instant },
 }
 
+/// The next session to run.
+pub(super) struct Successor {
+    pub(super) session: Session,
+    /// Whether the previous session was working, at a more distant edge.
+    pub(super) is_move: bool,
+}
+
 type Socket = WebSocketStream<net::Stream>;
-/// Resolves to a better edge that the client should switch to while the current one still works.
-type BetterEdge<'a> = Fuse<BoxFuture<'a, String>>;
+
+/// The attempts to replace the running session. It continues until one of them has a `hello`.
+struct Replacements<'a> {
+    dialer: &'a Dialer,
+    url: &'a str,
+    better: BoxFuture<'a, Session>,
+    /// Runs only while a ping is overdue.
+    failover: Option<BoxFuture<'a, Session>>,
+}
 
 /// State that lives only as long as the session.
 struct SessionState {
@@ -74,6 +91,7 @@ impl Service {
                 self.options.silence_max,
                 self.options.stall_max,
                 self.stalls,
+                self.failed_over_at,
                 now,
             ),
             syncs: Syncs::new(now),
@@ -92,17 +110,21 @@ impl Service {
         self.resync_all();
         self.inputs.presences.begin_session();
         let (mut sink, mut stream) = session.socket.split();
-        let endpoints = self.options.endpoints.clone();
-        let mut better = endpoints.better_than(&session.url).fuse();
+        let (dialer, url) = (&self.dialer.clone(), &session.url);
+        let better = dialer.improve_on(url).boxed();
+        let mut replacements = Replacements { dialer, url, better, failover: None };
         let end = loop {
             if let Err(end) = self.write(&mut sink, &mut state).await {
                 break end;
             }
-            if let Err(end) = self.wait(&mut stream, &mut state, &mut better).await {
+            if let Err(end) = self.wait(&mut stream, &mut state, &mut replacements).await {
                 break end;
             }
         };
-        if matches!(end, SessionEnd::Closed | SessionEnd::Redirected { .. }) {
+        if matches!(
+            end,
+            SessionEnd::Closed | SessionEnd::Redirected { .. } | SessionEnd::Replaced(_)
+        ) {
             // Closing gracefully is best effort: the socket is dropped either way.
             let _ = timeout(CLOSE_TIMEOUT, sink.close()).await;
         }
@@ -151,7 +173,8 @@ impl Service {
                 sink.feed(Message::text(wish.to_json())).await?;
                 sent_any = true;
             }
-            if !sent_any && now >= state.liveness.ping_at() {
+            if now >= state.liveness.ping_at() {
+                state.liveness.record_ping(now);
                 let ping = Request { id: None, body: RequestBody::Ping };
                 sink.feed(Message::text(ping.to_json())).await?;
                 sent_any = true;
@@ -178,9 +201,21 @@ impl Service {
         &mut self,
         stream: &mut SplitStream<Socket>,
         state: &mut SessionState,
-        better: &mut BetterEdge<'_>,
+        replacements: &mut Replacements<'_>,
     ) -> Result<(), SessionEnd> {
-        let wakes_at = self.wakes_at(state);
+        let Replacements { dialer, url, better, failover } = replacements;
+        let mut wakes_at = self.wakes_at(state);
+        match state.liveness.overdue_at() {
+            Some(at) if at <= Instant::now() => {
+                failover.get_or_insert_with(|| dialer.fail_over(url).boxed());
+            }
+            overdue_at => {
+                *failover = None;
+                wakes_at = overdue_at.map_or(wakes_at, |at| at.min(wakes_at));
+            }
+        }
+        let replaced =
+            |session, is_move| SessionEnd::Replaced(Box::new(Successor { session, is_move }));
         let events = self.events.clone();
         let cancel = self.inputs.cancel.clone();
         let (follows, typing) = (self.inputs.follows.clone(), self.inputs.typing.clone());
@@ -214,11 +249,8 @@ impl Service {
             // them.
             () = events.wait_for_room() => self.events_full = false,
             () = pin!(sleep_until(wakes_at)) => self.on_timeout(state)?,
-            edge = better, if !better.is_terminated() => return Err(SessionEnd::Redirected {
-                reason: format!("switching to the closer edge {edge}"),
-                alternatives: vec![edge],
-                not_before: Instant::now(),
-            }),
+            session = better => return Err(replaced(session, true)),
+            Some(session) = OptionFuture::from(failover.as_mut()) => return Err(replaced(session, false)),
             () = cancel.cancelled() => return Err(SessionEnd::Closed),
         }
         Ok(())

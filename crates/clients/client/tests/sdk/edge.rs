@@ -202,6 +202,10 @@ pub fn options(edges: &[&Edge]) -> Options {
         backoff_min: Duration::from_millis(5),
         backoff_max: Duration::from_millis(50),
         seed: Some(7),
+        discovery: false,
+        // A loaded machine must not cause parallel attempts.
+        dial_timeout: 10 * TIMEOUT,
+        silence_max: 16 * TIMEOUT,
         ..Options::new(
             Arc::new(net::OsNet),
             client::fixed(urls),
@@ -237,31 +241,4 @@ pub async fn seqs(events: &mut Events, n: usize) -> Vec<u64> {
         );
     }
     seqs
-}
-
-/// Starts an edge that responds to every `/v1/config` request after a delay, until it is aborted.
-pub async fn distant_edge(
-    delay: Duration,
-    edge_urls: Vec<String>,
-) -> (String, tokio::task::AbortHandle) {
-    let mut edge = Edge::start().await;
-    let url = edge.url.clone();
-    let edges: Vec<_> = edge_urls.iter().map(|url| json!({"region": "r", "url": url})).collect();
-    let config = json!({"region": "r", "edges": edges, "dev_login": false});
-    let serving = tokio::spawn(async move {
-        let mut connections = tokio::task::JoinSet::new();
-        loop {
-            let (mut stream, _) = edge.listener.accept().await.unwrap();
-            let (config, mut received) = (config.to_string(), [0; 4096]);
-            connections.spawn(async move {
-                while stream.read(&mut received).await.is_ok_and(|n| n > 0) {
-                    tokio::time::sleep(delay).await;
-                    let head =
-                        format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", config.len());
-                    stream.write_all((head + &config).as_bytes()).await.unwrap();
-                }
-            });
-        }
-    });
-    (url, serving.abort_handle())
 }

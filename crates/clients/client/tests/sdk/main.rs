@@ -10,10 +10,8 @@ use std::time::Duration;
 
 use std::sync::Arc;
 
-use edge::{Edge, TIMEOUT, connect, conversation, distant_edge, event, options, seqs};
-use hearth_client::{
-    Client, Endpoints, Event, Http, HttpError, Nearest, Options, Read, SendError, State, Trust,
-};
+use edge::{Edge, TIMEOUT, connect, conversation, event, options, seqs};
+use hearth_client::{Client, Endpoints, Event, Http, HttpError, Options, Read, SendError, State};
 use serde_json::json;
 use wire::ErrorCode;
 
@@ -347,6 +345,23 @@ async fn a_silent_edge_with_an_outstanding_ack_is_abandoned() {
 }
 
 #[tokio::test]
+async fn a_late_ack_is_sought_past_edges_that_hang() {
+    let (mut silent, hanging, mut good) =
+        (Edge::start().await, Edge::start().await, Edge::start().await);
+    // Neither timeout expires while the test waits for a connection.
+    let (silence_max, dial_timeout) = (TIMEOUT * 3 / 2, TIMEOUT);
+    let options = Options { silence_max, dial_timeout, ..options(&[&silent, &hanging, &good]) };
+    let (client, _events) = Client::connect(Options { stall_max: silence_max, ..options });
+    let sending = tokio::spawn(async move { client.send(conversation(), "x").await });
+    let mut first = silent.accept().await;
+    let sent = first.recv_frame().await;
+    let mut second = good.accept().await;
+    assert_eq!(second.recv_frame().await, sent);
+    second.ack(&sent, 1).await;
+    assert_eq!(sending.await.unwrap().unwrap().seq, 1);
+}
+
+#[tokio::test]
 async fn a_responsive_edge_that_acknowledges_nothing_is_abandoned() {
     let (mut partitioned, mut good) = (Edge::start().await, Edge::start().await);
     let stall_max = Duration::from_millis(100);
@@ -452,24 +467,4 @@ async fn http_reports_rejections_and_timeouts() {
     drop(edge);
     let error = tokio::time::timeout(TIMEOUT, http.inbox()).await.unwrap().unwrap_err();
     assert!(matches!(error, HttpError::TimedOut { .. }), "{error}");
-}
-
-#[tokio::test]
-async fn discovered_edges_are_sorted_nearest_first() {
-    let (near, serving) = distant_edge(Duration::ZERO, Vec::new()).await;
-    let dead = "http://127.0.0.1:1".to_owned();
-    let advertised = vec![near.clone(), dead.clone()];
-    let (far, _) = distant_edge(Duration::from_millis(300), advertised).await;
-    let seeds = vec![dead.clone(), far.clone()];
-    let nearest = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds);
-    let all = [near.clone(), far.clone(), dead.clone()];
-    assert_eq!(nearest.edges().await, all, "an unresponsive edge is sorted last");
-    let seeds = vec![far.clone()];
-    let frequent = Nearest::new(Arc::new(net::OsNet), Trust::system(), seeds)
-        .measured_every(Duration::from_millis(50));
-    assert_eq!(tokio::time::timeout(TIMEOUT, frequent.better_than(&far)).await.unwrap(), near);
-    serving.abort();
-    assert_eq!(nearest.edges().await, all, "the order is cached");
-    nearest.forget();
-    assert_eq!(nearest.edges().await, [far, dead, near]);
 }
