@@ -22,7 +22,7 @@ export interface State {
   transport?: Transport;
   /** Whether missed events are still being fetched. */
   behind: boolean;
-  /** Set from a `goaway` or the discovery of a nearer edge until the next session starts. */
+  /** Set from a `goaway` until the next session starts. */
   moving?: { edge?: string; region?: string };
   /** Whether the store has failed. The outbox continues in memory and may not survive a reload. */
   storeFailed: boolean;

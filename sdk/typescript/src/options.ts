@@ -28,14 +28,17 @@ export interface Bounds {
    * once there is room.
    */
   eventMessages: number;
-  /** Timeout for each step of a connection attempt: the token, and each transport until `hello`. */
+  /**
+   * Timeout for each step of a connection attempt: the token, and each transport until `hello`. If
+   * the edge has not responded after a tenth of it, the next one is tried in parallel.
+   */
   dialTimeoutMs: number;
   /** Maximum delay after the first failed round over all edges. It doubles with each round. */
   backoffMinMs: number;
   backoffMaxMs: number;
   /**
    * The client disconnects from an edge that sends nothing for this long while a response is
-   * outstanding.
+   * outstanding. After an eighth of it, other edges are tried in parallel.
    */
   silenceMaxMs: number;
   /**
@@ -65,7 +68,7 @@ export interface Options extends HttpOptions {
   token: TokenSource;
   /**
    * Determines how the client uses the edges listed by `GET /v1/config`:
-   * - `nearest` (default): measures all of them and prefers the shortest round trip.
+   * - `nearest` (default): connects at once, measures all of them, and moves to the nearest.
    * - `fallback`: prefers `edges` in the given order, and uses the others if those fail.
    * - `off`: does not request the list.
    */

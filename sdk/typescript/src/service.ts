@@ -4,13 +4,13 @@ import { lastShared } from "./core/restore.ts";
 import { Rotation } from "./core/rotation.ts";
 import { asHearthError, type Failure, isPermanent, isTokenRejected } from "./error.ts";
 import type { Http } from "./http.ts";
-import { Nearest } from "./nearest.ts";
+import { MEASURE_INTERVAL_MS, Nearest } from "./nearest.ts";
 import type { Transport } from "./options.ts";
-import { type Connection, dial } from "./session/dial.ts";
+import { type Connection, dial, type Round } from "./session/dial.ts";
 import type { ClientParts } from "./session/receive.ts";
 import { Session } from "./session.ts";
 import type { Restore } from "./types.gen.ts";
-import { sleep, withTimeout } from "./waiting.ts";
+import { sleep } from "./waiting.ts";
 
 /**
  * This many consecutive permanent errors close the client. A single one may come from an edge that
@@ -34,7 +34,6 @@ const DELAY_MAX_MS = 60_000;
  * nothing.
  */
 const STALL_DOUBLINGS_MAX = 3;
-const MEASURE_INTERVAL_MS = 10 * 60_000;
 /** After these events, a page's socket may have died silently. All of them reach `window`. */
 const WAKE_EVENTS = ["visibilitychange", "pageshow", "online", "offline"];
 
@@ -57,6 +56,7 @@ export class Service {
   #isTokenRejected = false;
   #rejections = 0;
   #stalls = 0;
+  #failedOverAt: number | undefined;
 
   constructor(parts: ClientParts, http: Http) {
     this.#parts = parts;
@@ -69,9 +69,9 @@ export class Service {
     for (const type of WAKE_EVENTS) {
       globalThis.addEventListener?.(type, () => this.session?.probe(), { signal });
     }
+    globalThis.addEventListener?.("online", () => this.#nearest.onNetworkChange(), { signal });
     parts.emitter.listen(({ type }) => type === "listed" && this.#lookUpStarts(signal));
     void this.#run(signal);
-    void this.#watchForNearerEdge(signal);
   }
 
   close(error: Failure): Promise<void> {
@@ -82,10 +82,8 @@ export class Service {
   }
 
   async #run(signal: AbortSignal): Promise<void> {
-    const { discovery = "nearest" } = this.#parts.settings;
-    // This yields even without a measurement, so the token source is never called from inside a
-    // constructor.
-    await (discovery === "nearest" && this.#measure());
+    // The token source is never called from inside a constructor.
+    await Promise.resolve();
     while (!signal.aborted) await sleep(Math.min(await this.#round(), DELAY_MAX_MS), signal);
   }
 
@@ -97,23 +95,25 @@ export class Service {
     const { settings, emitter } = this.#parts;
     let error: Failure | undefined;
     let retryAfterMs = 0;
-    for (const edge of this.#rotation.round(this.#nearest.edges)) {
-      try {
-        const session = await this.#dial(edge, this.#transportsInTurn(), (connection) =>
-          this.#startSession(connection),
-        );
-        return this.#onSessionEnd(session, await session.ended);
-      } catch (thrown) {
-        const rejection = asHearthError(thrown);
+    await this.#dial({
+      edges: this.#rotation.round(this.#nearest.edges),
+      stop: this.#stop.signal,
+      onError: (edge, rejection) => {
         error = { code: rejection.code, message: `${edge}: ${rejection.message}` };
         retryAfterMs = Math.max(retryAfterMs, rejection.retryAfterMs ?? 0);
         if (error.code !== "unreachable") this.#rotation.avoid(edge, rejection.alternatives);
-        if (error.code === "wrong_zone") this.#nearest.exclude(edge);
-        this.#isTokenRejected ||= isTokenRejected(error);
+        // After a session, the zone's edges are known to exist, and are only unavailable.
+        if (error.code === "wrong_zone" && emitter.state.edge) return;
         const isFinal = isPermanent(rejection) || this.#staysExpired(error);
         if (error.code === "erased" || (isFinal && ++this.#rejections >= REJECTIONS_MAX))
           void this.close(error);
-      }
+      },
+    });
+    while (this.session) {
+      const { session } = this;
+      const reason = await session.ended;
+      // Otherwise another session has replaced it.
+      if (this.session === session) return this.#onSessionEnd(session, reason);
     }
     emitter.update({ phase: "offline", moving: undefined, error });
     return Math.max(this.#rotation.nextBackoff(settings.random()), retryAfterMs);
@@ -127,18 +127,24 @@ export class Service {
     return now >= this.#expiredUntil;
   }
 
-  async #dial<Value>(
-    edge: string,
-    transports: Transport[],
-    adopt: (connection: Connection) => Value,
-  ): Promise<Value> {
-    const [{ settings }, stop] = [this.#parts, this.#stop.signal];
-    const reason = this.#isTokenRejected ? "refused" : "connect";
-    const token = await withTimeout(settings.dialTimeoutMs, stop, async () =>
-      settings.token({ reason }),
-    );
-    this.#isTokenRejected = false;
-    return dial(this.#parts, { edge, token, transports, stop }, adopt);
+  /** Runs a round of attempts. A running session continues until one of them replaces it. */
+  #dial(round: Pick<Round, "edges" | "stop"> & Partial<Round>): Promise<void> {
+    return dial(this.#parts, {
+      transports: this.#transportsInTurn(),
+      token: async () => {
+        const reason = this.#isTokenRejected ? "refused" : "connect";
+        const token = await this.#parts.settings.token({ reason });
+        this.#isTokenRejected = false;
+        return token;
+      },
+      adopt: (connection) => this.#startSession(connection, false),
+      ...round,
+      onError: (edge, error) => {
+        if (error.code === "wrong_zone") this.#nearest.exclude(edge);
+        this.#isTokenRejected ||= isTokenRejected(error);
+        round.onError?.(edge, error);
+      },
+    });
   }
 
   /** Returns the transports to try, starting with the one that worked last. */
@@ -146,19 +152,44 @@ export class Service {
     return [...new Set([...this.#transports.slice(this.#transport), ...this.#transports])];
   }
 
-  /** Moves a session from a fallback to a better transport if that works again. */
-  async #upgrade(session: Session): Promise<void> {
-    const better = this.#transports.slice(0, this.#transport);
-    if (better.length === 0) return;
-    await this.#dial(session.edge, better, ({ link, transport }) => {
-      link.close();
-      this.#transport = this.#transports.indexOf(transport);
-      session.moveTo([session.edge], 0);
-    });
+  /**
+   * Replaces a session whose edge has gone silent. That URL is tried last, since only the
+   * connection, or one edge behind a load balancer, may have failed.
+   */
+  #failOver(silent: string, stop: AbortSignal): void {
+    const edges = [...this.#nearest.edges.filter((edge) => edge !== silent), silent];
+    const adopt = (connection: Connection) => {
+      this.#failedOverAt = this.#parts.settings.now();
+      this.#startSession(connection, false);
+    };
+    void this.#dial({ edges, stop, adopt });
   }
 
-  #startSession(connection: Connection): Session {
+  #move(edge: string, transports: Transport[], stop: AbortSignal): Promise<void> {
+    const adopt = (connection: Connection) => this.#startSession(connection, true);
+    return this.#dial({ edges: [edge], transports, stop, adopt });
+  }
+
+  async #watchForNearerEdge({ edge, signal }: Session, transport: Transport): Promise<void> {
+    for await (const nearer of this.#nearest.watch(signal)) {
+      this.#http.prefer(edge, ...this.#nearest.edges);
+      if (nearer) await this.#move(nearer, [transport], signal);
+    }
+  }
+
+  /** Moves a session from a fallback to a better transport if that works again. */
+  async #watchForBetterTransport({ edge, signal }: Session): Promise<void> {
+    const better = this.#transports.slice(0, this.#transport);
+    while (better.length > 0 && !signal.aborted) {
+      await sleep(MEASURE_INTERVAL_MS, signal);
+      await this.#move(edge, better, signal);
+    }
+  }
+
+  #startSession(connection: Connection, isMove: boolean): void {
     const { settings, emitter, syncs, receipts } = this.#parts;
+    if (this.session?.acknowledged) this.#stalls = 0;
+    this.session?.end("draining", "moving to another edge");
     const { resume, ...hello } = connection.hello;
     this.#restore = hello.restore ?? this.#restore;
     const isRestored = hello.restore && syncs.enter(hello.restore.era);
@@ -169,6 +200,8 @@ export class Service {
     this.session = new Session(this.#parts, connection, {
       ticket: this.#ticket,
       stallMaxMs: settings.stallMaxMs * 2 ** Math.min(this.#stalls, STALL_DOUBLINGS_MAX),
+      failedOverAt: this.#failedOverAt,
+      onSilence: (signal) => this.#failOver(connection.edge, signal),
       regionOf: (edge) => this.#nearest.regionOf(edge),
     });
     // An edge delays `hello` while a home is down.
@@ -178,7 +211,9 @@ export class Service {
     this.#expiredUntil = undefined;
     this.#transport = this.#transports.indexOf(connection.transport);
     this.#http.prefer(connection.edge);
-    if (!this.#nearest.isMeasured) void this.#measure();
+    this.#nearest.onSession(connection.edge, isMove);
+    void this.#watchForNearerEdge(this.session, connection.transport);
+    void this.#watchForBetterTransport(this.session);
     emitter.update({
       phase: "online",
       region: hello.region,
@@ -190,7 +225,6 @@ export class Service {
     });
     if (isRestored) emitter.emit({ type: "restored" });
     emitter.emit({ type: "connected", payload: hello });
-    return this.session;
   }
 
   /** Handles the end of a session. Returns the delay before the next round. */
@@ -208,6 +242,7 @@ export class Service {
     this.#stalls = (acknowledged ? 0 : this.#stalls) + Number(isStalled);
     if (error.code === "session_ended" || error.code === "erased") void this.close(error);
     else this.#parts.emitter.update({ phase: "connecting", behind: false, error });
+    if (isStalled) this.#nearest.onStall();
     if (isStable) this.#rotation.resetBackoff();
     const isLeaving = move && !move.alternatives.includes(edge);
     if (isLeaving || isStalled || !isStable) this.#rotation.avoid(edge, move?.alternatives);
@@ -243,21 +278,5 @@ export class Service {
       }
     }
     this.#isLookingUp = false;
-  }
-
-  async #measure(): Promise<void> {
-    await this.#nearest.measure(this.#stop.signal);
-    this.#http.prefer(...this.#nearest.edges);
-    if (this.session) this.#http.prefer(this.session.edge);
-  }
-
-  async #watchForNearerEdge(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
-      await sleep(MEASURE_INTERVAL_MS, signal);
-      await this.#measure();
-      const nearer = this.session && this.#nearest.nearerThan(this.session.edge);
-      if (nearer) this.session?.moveTo([nearer], 0);
-      else if (this.session) await this.#upgrade(this.session).catch(() => {});
-    }
   }
 }

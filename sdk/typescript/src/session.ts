@@ -26,6 +26,9 @@ export interface SessionOptions {
   /** The resume ticket of the session that this one replaces. */
   ticket: string | undefined;
   stallMaxMs: number;
+  failedOverAt: number | undefined;
+  /** Called when a pong is overdue. The signal aborts when the edge responds or the session ends. */
+  onSilence(signal: AbortSignal): void;
   regionOf(edge: string): string | undefined;
 }
 
@@ -44,6 +47,7 @@ export class Session {
   readonly #typing = new Typing();
   readonly #stop = new AbortController();
   readonly #ended = deferred<Failure>();
+  #silence: AbortController | undefined;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isWriteQueued = false;
   #lastReceivedAt: number;
@@ -60,10 +64,7 @@ export class Session {
     this.startedAt = this.#lastReceivedAt = now();
     this.#parts = parts;
     this.#options = options;
-    this.#liveness = new Liveness(
-      { heartbeatMs, silenceMaxMs, stallMaxMs: options.stallMaxMs },
-      now(),
-    );
+    this.#liveness = new Liveness({ ...options, heartbeatMs, silenceMaxMs }, now());
     this.#link = parts.settings.intercept?.(connection.link) ?? connection.link;
     this.#link.onFrame = (frame) => this.#read(frame);
     this.#link.onClose = ({ code, message }) => this.end(code, this.#forbiddenReason ?? message);
@@ -79,6 +80,11 @@ export class Session {
 
   get ended(): Promise<Failure> {
     return this.#ended.promise;
+  }
+
+  /** Aborts when the session ends. */
+  get signal(): AbortSignal {
+    return this.#stop.signal;
   }
 
   /** Schedules a write of any frames that are due. Multiple calls in one tick cause one write. */
@@ -103,7 +109,7 @@ export class Session {
   }
 
   /** Schedules a move. The session keeps running for `afterMs` and then ends. */
-  moveTo(alternatives: string[], afterMs: number): void {
+  #moveTo(alternatives: string[], afterMs: number): void {
     if (this.move) return;
     const [edge] = alternatives;
     this.move = { alternatives, at: this.#parts.settings.now() + afterMs };
@@ -117,6 +123,7 @@ export class Session {
     // Flush the last receipts without waiting for their interval.
     if (code === "closed") this.#send(...receipts.due(Number.MAX_VALUE));
     this.#stop.abort();
+    this.#silence?.abort();
     clearTimeout(this.#timer);
     this.#link.close();
     syncs.onDisconnect();
@@ -129,12 +136,13 @@ export class Session {
   #read(frame: ServerFrame | undefined): void {
     this.responded ||= Boolean(frame?.re) || frame?.type === "pong";
     this.#lastReceivedAt = this.#parts.settings.now();
-    this.#liveness.onFrame();
+    this.#liveness.onFrame(this.#lastReceivedAt);
+    this.#silence?.abort();
     if (frame?.type === "message.ack") {
       this.acknowledged = true;
       this.#liveness.onAck();
     } else if (frame?.type === "goaway") {
-      this.moveTo(frame.payload.alternatives, frame.payload.reconnect_after_ms);
+      this.#moveTo(frame.payload.alternatives, frame.payload.reconnect_after_ms);
     } else if (frame?.type === "error" && !frame.re && !frame.conversation_id) {
       if (frame.payload.code === "erased") this.end("erased", frame.payload.message);
       this.#forbiddenReason =
@@ -175,6 +183,10 @@ export class Session {
     else if (due === "lost") this.end("unreachable", "the edge is not responding");
     else if (due === "stalled") this.end("home_unavailable", "timed out waiting for an ack");
     else if (due === "ping") this.#send({ type: "ping" });
+    else if (due === "overdue") {
+      this.#silence = new AbortController();
+      this.#options.onSilence(this.#silence.signal);
+    }
   }
 
   async #renew(connection: Connection): Promise<void> {

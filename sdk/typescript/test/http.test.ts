@@ -5,8 +5,6 @@
 
 import { expect, expectTypeOf, test, vi } from "vitest";
 import { type GroupPayload, Http } from "../src/index.ts";
-import { Nearest } from "../src/nearest.ts";
-import { type Options, withDefaults } from "../src/options.ts";
 
 vi.useFakeTimers();
 
@@ -70,33 +68,6 @@ test("without a network a request ends on its timeout or its abort signal", asyn
   stop.abort("enough");
   await vi.runAllTimersAsync();
   expect(await both).toMatchObject([{ reason: { code: "unreachable" } }, { reason: "enough" }]);
-});
-
-async function measured(discovery: Options["discovery"]) {
-  const rttsMs: Record<string, number> = { far: 200, silent: 9_000, close: 30, near: 20 };
-  const edges = Object.keys(rttsMs).map((region) => ({ region, url: `http://${region}` }));
-  const fetch = async (url: unknown) => {
-    await new Promise((resolve) => setTimeout(resolve, rttsMs[new URL(String(url)).host]));
-    return Response.json({ edges });
-  };
-  const nearest = new Nearest(
-    withDefaults({ edges: ["http://far"], token: () => "", fetch, discovery }),
-  );
-  await Promise.all([nearest.measure(new AbortController().signal), vi.runAllTimersAsync()]);
-  return { nearest, regions: nearest.edges.map((edge) => nearest.regionOf(edge)) };
-}
-
-test("one edge lists the others, and a session moves only to a significantly nearer one", async () => {
-  const { nearest, regions } = await measured("nearest");
-  expect(regions).toEqual(["near", "close", "far", "silent"]);
-  expect(nearest.nearerThan("http://close")).toBeUndefined();
-  expect(nearest.nearerThan("http://far")).toBe("http://near");
-  nearest.exclude("http://near");
-  expect(nearest.nearerThan("http://far")).toBe("http://close");
-});
-
-test("with fallback discovery the configured edge stays first", async () => {
-  expect((await measured("fallback")).regions).toEqual(["far", "near", "close", "silent"]);
 });
 
 test("all attempts to create a group have the same key", async () => {

@@ -11,7 +11,7 @@ const DIST = new URL("../dist/", import.meta.url);
 const require = createRequire(import.meta.url);
 
 test.each([
-  ["the client", false, 16_000],
+  ["the client", false, 17_000],
   ["the HTTP fallback", true, 4_000],
 ])("%s, minified and gzipped, stays within its size budget", (part, isLazy, budgetBytes) => {
   const modules = readdirSync(DIST).filter((name) => name.endsWith(".js"));

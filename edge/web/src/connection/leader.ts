@@ -24,7 +24,6 @@ export class Leader {
     const store = isEmbedded ? undefined : new IndexedDbStore(`${scope}outbox`);
     this.client = new Client({
       edges: edgeUrls(),
-      discovery: "fallback",
       // A conversation loads its history when it is opened.
       catchUpMessages: 100,
       device,

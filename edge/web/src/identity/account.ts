@@ -122,8 +122,8 @@ async function devToken({ user, tenant, roles }: Account): Promise<string> {
   const headers = { "Content-Type": "application/json" };
   const request = { method: "POST", headers, body: JSON.stringify({ user, tenant, roles }) };
   const tryEdges = ([edge, ...others]: string[]): Promise<Response> =>
-    fetch(`${edge}/v1/dev/token`, request).catch((error) =>
-      others.length > 0 ? tryEdges(others) : Promise.reject(error),
+    fetch(`${edge}/v1/dev/token`, { ...request, signal: AbortSignal.timeout(4_000) }).catch(
+      (error) => (others.length > 0 ? tryEdges(others) : Promise.reject(error)),
     );
   const response = await tryEdges(edgeUrls());
   const body = await response.json();
