@@ -96,7 +96,9 @@ impl Region {
             inner.state = RegionState::Killed;
             std::mem::take(&mut inner.nodes)
         };
-        self.resources.store.kill(self.id);
+        if self.has_replica() {
+            self.resources.store.kill(self.id);
+        }
         let frozen = blocking(move || {
             let stays = |it: &mut RunningNode| is_silent && it.node.id.role == NodeRole::Edge;
             let mut frozen: Vec<_> = nodes.extract_if(.., stays).collect();
@@ -126,13 +128,14 @@ impl Region {
     pub(super) async fn restore(self: &Arc<Self>) -> anyhow::Result<()> {
         let _guard = self.changing.lock().await;
         let _ports = self.ports.lock().await;
+        self.kill_frozen().await?;
         let state = self.inner().state;
         match state {
             RegionState::Up | RegionState::Draining => {
                 bail!("region {} is {state}; nothing to restore", self.info.name)
             }
+            RegionState::Killed if !self.has_replica() => {}
             RegionState::Killed => {
-                self.kill_frozen().await?;
                 self.resources
                     .store
                     .restore(self.id)
@@ -281,6 +284,11 @@ impl Region {
         let node = blocking(move || RunningNode::start(&resources, id)).await?;
         self.inner().nodes.push(node);
         Ok(())
+    }
+
+    /// Returns `false` for a point of presence, which has no directory either.
+    pub(super) fn has_replica(&self) -> bool {
+        !self.resources.world.is_point_of_presence(self.id)
     }
 
     /// Returns whether the region is up and has a running core.
