@@ -1,7 +1,7 @@
 //! Tests silent outages, and how the Rust SDK chooses an edge.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use client::{Client, Options, State};
 use hearth_stories::mesh::Mesh;
@@ -36,22 +36,30 @@ async fn wait_until_in(client: &Client, expected: &str) {
     eventually(expected, || async { is_there().then_some(()) }).await;
 }
 
+/// Starts a client in New York that knows only the most distant edge.
+fn connect_from_new_york() -> (Mesh, Client) {
+    let mesh = Mesh::up_with(&["--wan", "--city", "new-york", "--no-services"]);
+    let edges = client::fixed(vec![mesh.edge("ap-south")]);
+    let tokens = client::fixed_token(mesh.token("ann"));
+    (mesh, Client::connect(Options::new(Arc::new(net::OsNet), edges, tokens)).0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_discovers_the_nearest_edge_and_moves_there() {
+    let (_mesh, client) = connect_from_new_york();
+    wait_until_in(&client, "us-east").await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: drills"]
-async fn a_client_moves_to_the_nearest_edge_survives_its_silence_and_returns() {
-    let mesh = Mesh::up_with(&["--wan", "--city", "new-york"]);
-    let (near, token) = (mesh.edge("us-east"), mesh.token("ann"));
-    let group = make_group(&near, &token, json!({"name": "g"})).await;
-    let (edges, tokens) = (vec![mesh.edge("ap-south")], client::fixed_token(token));
-    let (client, _events) =
-        Client::connect(Options::new(Arc::new(net::OsNet), client::fixed(edges), tokens));
+async fn a_client_survives_the_silence_of_its_region_and_returns() {
+    let (mesh, client) = connect_from_new_york();
+    let group = make_group(&mesh.edge("us-east"), &mesh.token("ann"), json!({"name": "g"})).await;
     let send = async |body| client.send(group.parse().unwrap(), body).await.unwrap().seq;
     wait_until_in(&client, "us-east").await;
     assert_eq!(send("before").await, 1);
     mesh.run_ok(&["region", "kill", "us-east", "--silent"]);
-    let started = Instant::now();
     assert_eq!(send("during").await, 2);
-    println!("the send took {:?}", started.elapsed());
     wait_until_in(&client, "eu-west").await;
     mesh.run_ok(&["region", "restore", "us-east"]);
     wait_until_in(&client, "us-east").await;
