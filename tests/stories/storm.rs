@@ -116,6 +116,7 @@ async fn two_thousand_reconnecting_sessions_miss_nothing_and_read_each_conversat
                 let tokens = client::fixed_token(token.clone());
                 let mut options = Options::new(Arc::new(net::OsNet), endpoints, tokens);
                 options.dial_timeout = STORM_TIMEOUT;
+                options.silence_max = STORM_TIMEOUT;
                 options.discovery = false;
                 options.cursors.insert(id, 0);
                 let (client, events) = Client::connect(options);

@@ -18,7 +18,7 @@ pub(crate) use self::ranking::RECHECK_INTERVAL;
 use self::ranking::{MEASURE_INTERVAL, Ranking};
 use crate::http::{CallResult, Transport};
 use crate::rotation::may_redirect;
-use crate::{Endpoints, Options};
+use crate::{Endpoints, Options, Tokens};
 
 /// An edge that does not respond within this time counts as down.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,6 +28,7 @@ const RTT_SAMPLES: usize = 3;
 /// Extends the application's edges with the discovered ones, and orders them by distance.
 pub(crate) struct Nearest {
     seeds: Arc<dyn Endpoints>,
+    tokens: Arc<dyn Tokens>,
     transport: Transport,
     ranking: Mutex<Ranking>,
 }
@@ -36,6 +37,7 @@ impl Nearest {
     pub(crate) fn new(options: &Options, random: f64) -> Self {
         Self {
             seeds: options.endpoints.clone(),
+            tokens: options.tokens.clone(),
             transport: Transport::new(options.net.clone(), options.trust.clone()),
             ranking: Mutex::new(Ranking::new(random)),
         }
@@ -64,6 +66,9 @@ impl Nearest {
     }
 
     async fn probe(&self, url: &str) -> Option<Duration> {
+        if self.ranking().current == url {
+            _ = timeout(PROBE_TIMEOUT, self.authenticate(url)).await;
+        }
         let mut shortest = Duration::MAX;
         for _ in 0..RTT_SAMPLES {
             let started = Instant::now();
@@ -78,6 +83,14 @@ impl Nearest {
             }
         }
         Some(shortest)
+    }
+
+    /// Presents the token on the pooled connection. An edge limits the unauthenticated connections
+    /// of an address, so probes could otherwise lock out the other clients behind it.
+    async fn authenticate(&self, url: &str) {
+        if let Ok(token) = self.tokens.token().await {
+            self.transport.call(url, Method::GET, "/v1/limits", &token, None).await;
+        }
     }
 }
 

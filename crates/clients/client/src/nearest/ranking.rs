@@ -23,9 +23,9 @@ pub(crate) struct Ranking {
     pub(super) hold: Duration,
     /// The factor of all delays, which spreads out the clients that lost the same edge.
     pub(super) jitter: f64,
-    edges: Vec<Edge>,
     /// The edge of the current or last session.
-    current: String,
+    pub(super) current: String,
+    edges: Vec<Edge>,
     measured_at: Option<Instant>,
     has_reconnected: bool,
     /// When `hold` was last raised.
@@ -48,8 +48,8 @@ impl Ranking {
         Self {
             hold: HOLD_MIN,
             jitter: 1.0 + random / 2.0,
-            edges: Vec::new(),
             current: String::new(),
+            edges: Vec::new(),
             measured_at: None,
             has_reconnected: false,
             raised_at: None,
