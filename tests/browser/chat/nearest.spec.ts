@@ -15,19 +15,20 @@ test("a user in São Paulo reaches the local edge, survives its silent loss and 
     const other = new User("joao", mesh.region("us-east").edge);
     const id = await other.createGroup("Garoa", [user]);
     const ines = await chat.signIn(user, id);
-    await expect(ines.connection).toContainText("sa-east");
+    await expect(ines.connection).toContainText("sao-paulo");
     await ines.sendMessage("before");
     await expect(ines.message("before")).toContainText("Saved");
 
-    await mesh.run("region", "kill", "sa-east", "--silent");
+    await mesh.run("region", "kill", "sao-paulo", "--silent");
     await other.post(id, "missed");
     await ines.sendMessage("one");
     await ines.sendMessage("two");
     await expect(ines.message("two")).toContainText("Saved");
-    await expect(ines.connection).toContainText("us-east");
+    // These two are almost equally far.
+    await expect(ines.connection).toContainText(/us-east|johannesburg/);
 
-    await mesh.run("region", "restore", "sa-east");
-    await expect(ines.connection).toContainText("sa-east", { timeout: 60_000 });
+    await mesh.run("region", "restore", "sao-paulo");
+    await expect(ines.connection).toContainText("sao-paulo", { timeout: 60_000 });
     await ines.sendMessage("back");
     await expect(ines.message("back")).toContainText("Saved");
     await other.post(id, "welcome");
