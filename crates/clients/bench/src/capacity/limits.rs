@@ -253,11 +253,11 @@ mod tests {
 
     #[test]
     fn the_bounds_are_those_of_the_world_file() {
-        for (key, max) in [("shards", SHARDS_MAX), ("cores", CORES_MAX)] {
+        for (key, min, max) in [("shards", 1, SHARDS_MAX), ("cores", 0, CORES_MAX)] {
             let world = topology::world::SHIPPED[0].1;
-            let world = world.replacen(&format!("# {key} ="), &format!("{key} = 0 #"), 1);
+            let world = world.replacen(&format!("# {key} ="), &format!("{key} = 9999 #"), 1);
             let error = topology::World::parse(&world).unwrap_err().to_string();
-            assert!(error.contains(&format!("from 1 to {max}")), "{error}");
+            assert!(error.contains(&format!("from {min} to {max}")), "{error}");
         }
     }
 }
