@@ -19,6 +19,7 @@ use std::time::Duration;
 use mesh::{Membership, Mesh};
 use tasks::Tasks;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::time::Instant;
 use topology::World;
 use topology::placement::{self, FailedOver, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId, ZoneId};
@@ -160,12 +161,17 @@ async fn supervise(
     let mut failed_over = options.failed_over.clone();
     // `None` until the first placement.
     let mut majorities: Option<BTreeSet<ZoneId>> = None;
+    let mut settled_at = Instant::now();
     loop {
         let current = zones_with_majority(&options, &membership.borrow());
         if majorities.is_none_or(|before| !current.is_subset(&before) && !claims_on_return()) {
+            settled_at = Instant::now() + MEMBERSHIP_SETTLE_TIMEOUT;
+        }
+        // Until then, a core that has reappeared can vanish again because of a stale report.
+        if Instant::now() < settled_at {
             let settled = membership.wait_for(|view| sees_all_cores(&options.world, view));
             // A timeout is harmless: a core that appears later is handed its shards then.
-            let _ = tokio::time::timeout(MEMBERSHIP_SETTLE_TIMEOUT, settled).await;
+            let _ = tokio::time::timeout_at(settled_at, settled).await;
         }
         let view = membership.borrow_and_update().clone();
         majorities = Some(zones_with_majority(&options, &view));
