@@ -20,11 +20,12 @@ use crate::intake::{self, Intake};
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
 use crate::owner::CORE_PRELOADS_MAX;
-use crate::ownership::{Ownership, OwnershipOptions, Restores};
+use crate::ownership::{Ownership, OwnershipOptions};
 use crate::replication::failover::{Failover, FailoverError, FailoverReport};
 use crate::replication::follower::Followers;
 use crate::replication::replica::Replica;
 use crate::replication::watermark;
+use crate::restores::Restores;
 use crate::status::CoreStatus;
 use crate::step_down::StepDown;
 use crate::votes::Standby;
@@ -97,11 +98,13 @@ impl Core {
         let followers =
             Followers::start(node.clone(), world.clone(), mesh.clone(), store.clone(), &tasks);
         let heads = Heads::start(world.clone(), mesh.clone(), store.clone(), &tasks);
+        let restores = Restores::new(&world, node.region);
         let replica = Replica::new(
             &store,
             shard_client.clone(),
             followers.clone(),
             heads.clone(),
+            restores.clone(),
             mesh.wall_clock(),
             limits.concurrent_reads,
         );
@@ -122,7 +125,7 @@ impl Core {
             lease_renewers,
             standby: standby.clone(),
             marks_origin: mesh.timings().origin.unwrap_or_else(tokio::time::Instant::now),
-            restores: Restores::new(&world, node.region),
+            restores,
             failed_over: failover.subscribe(),
             stalls: Arc::clone(&stalls),
             stepped_down: stepped_down.clone(),

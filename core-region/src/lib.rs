@@ -40,6 +40,7 @@ mod ownership;
 mod projector;
 mod reads;
 mod replication;
+mod restores;
 mod shard_table;
 mod status;
 mod step_down;

@@ -8,7 +8,6 @@ mod fast_claim;
 mod fence_mode;
 mod handover;
 mod isolation;
-mod restores;
 mod runner;
 mod turns;
 
@@ -23,12 +22,12 @@ use topology::World;
 use topology::placement::{self, FailedOver, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId, ZoneId};
 
-pub(crate) use self::restores::Restores;
 use self::runner::{Runner, RunnerOptions};
 use self::turns::Turns;
 use crate::heads::Heads;
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
+use crate::restores::Restores;
 use crate::shard_table::HandoffSenders;
 use crate::shard_table::{ShardState, ShardTable};
 use crate::status::{Progress, Stage};

@@ -77,6 +77,8 @@ pub(crate) struct Session {
     attached: Mutex<Option<Vec<ConversationId>>>,
     /// Whether every conversation in the user's own stream has been added to `attached`.
     pub(crate) is_listed: AtomicBool,
+    /// Whether `hello` has preceded the responses of the homes, and a listing still waits for them.
+    pub(crate) awaits_homes: AtomicBool,
     pub(crate) history_access: HistoryAccess,
     pub(crate) mqtt: mqtt::MqttState,
     pub(crate) backfill: BackfillQueue,
@@ -99,6 +101,8 @@ pub(crate) struct PrivacySettings {
     pub(crate) privacy: Arc<Privacy>,
     /// Whether the user shares read receipts and sees those of others.
     pub(crate) read_receipts: bool,
+    /// False for a replica's settings, which decide what the user sees but not what they reveal.
+    pub(crate) is_current: bool,
 }
 
 impl Session {
@@ -136,6 +140,7 @@ impl Session {
             has_refused_backlog: AtomicBool::new(false),
             attached: Mutex::new(Some(Vec::new())),
             is_listed: AtomicBool::new(false),
+            awaits_homes: AtomicBool::new(false),
             history_access: HistoryAccess::default(),
             mqtt: mqtt::MqttState::default(),
             backfill: BackfillQueue::default(),
@@ -181,13 +186,16 @@ impl Session {
         self.privacy_settings.lock().clone()
     }
 
+    /// Sets the privacy settings unless they have been loaded already.
+    pub(crate) fn offer_privacy_settings(&self, privacy_settings: PrivacySettings) {
+        self.privacy_settings.lock().get_or_insert_with(|| Arc::new(privacy_settings));
+    }
+
     /// Stores the privacy settings unless newer ones are already known.
     pub(crate) fn set_privacy_settings(&self, privacy_settings: PrivacySettings) {
         let mut current = self.privacy_settings.lock();
-        if current
-            .as_ref()
-            .is_none_or(|current| current.privacy.since <= privacy_settings.privacy.since)
-        {
+        let loaded = current.as_ref().filter(|current| current.is_current);
+        if loaded.is_none_or(|current| current.privacy.since <= privacy_settings.privacy.since) {
             *current = Some(Arc::new(privacy_settings));
         }
     }

@@ -12,6 +12,7 @@
 pub(crate) mod dispatcher;
 pub(crate) mod effects;
 pub(crate) mod encoder;
+mod floors;
 pub(crate) mod own_writes;
 mod payloads;
 mod reads;
@@ -28,7 +29,7 @@ mod watches;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use conversation::delivery::cursor::ChangeAt;
 use conversation::delivery::{
@@ -95,6 +96,8 @@ pub(crate) struct Entry {
     head: Option<ChangeAt>,
     /// An upper bound on the time of the last receipt, in Unix milliseconds.
     receipt_ms: Option<u64>,
+    /// When the watch was started from a replica's position, until the owner responds.
+    seeded_at: Option<tokio::time::Instant>,
 }
 
 impl Entry {
@@ -121,9 +124,9 @@ impl Entry {
         }
     }
 
-    /// Subscribes the live sessions of a direct conversation to the presence of the other member.
+    /// Subscribes the sessions of a direct conversation to the presence of the other member.
     fn add_direct_peer(&self, effects: &mut Effects) {
-        for Recipient { session, .. } in self.watched.live().filter(|_| !self.pair.is_empty()) {
+        for Recipient { session, .. } in self.watched.all().filter(|_| !self.pair.is_empty()) {
             let other = self.pair.iter().find(|user| **user != session.actor.user);
             effects.direct_peers.extend(other.map(|user| (session.clone(), user.clone())));
         }
@@ -183,7 +186,10 @@ impl Interest {
         match from {
             // The notice that the user was added again may arrive before the change that removed
             // them.
-            StartAt::After(ver) if !is_new => watched.record_readd(session.id(), ver),
+            StartAt::After(ver) if !is_new => {
+                let decisions = watched.record_readd(session.id(), ver);
+                apply_decisions(conversation, self.streams, decisions, effects);
+            }
             StartAt::Now { .. } if !is_new => {}
             StartAt::After(ver) => {
                 let decisions = watched.join(recipient(), ver);
@@ -237,10 +243,14 @@ impl Interest {
                 visibility,
                 restore,
                 receipt_age_ms,
+                head_age_ms,
             }) => {
                 effects.restore = Some((conversation.shard.zone, restore));
                 // `members` is sorted, because it keeps the order of the request.
-                let is_member = |user: &UserId| members.binary_search(user).is_ok();
+                let joined_seq = |user: &UserId| {
+                    let index = members.binary_search(user).ok()?;
+                    Some(joined_seqs.get(index).copied().unwrap_or(1))
+                };
                 let head = ChangePosition { ver: head_ver, seq: head_seq };
                 // Without a timestamp, assume that the change is recent.
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
@@ -248,8 +258,7 @@ impl Interest {
                     ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
                 for recipient in watched.waiting_for(rid) {
                     let session = &recipient.session;
-                    let Ok(index) = members.binary_search(&session.actor.user) else { continue };
-                    let joined_seq = joined_seqs.get(index).copied().unwrap_or(1);
+                    let Some(joined_seq) = joined_seq(&session.actor.user) else { continue };
                     let access = Access { joined_seq, visibility: Some(visibility), ver: head_ver };
                     session.history_access.record(conversation, access);
                     recipient.report(conversation, head_at);
@@ -257,6 +266,11 @@ impl Interest {
                 if skips_gaps() {
                     watched.skip_to(head, head_epoch);
                 }
+                // The response took some time to arrive, so this errs towards a replay.
+                let head_age = Duration::from_millis(head_age_ms);
+                let is_earlier = entry.seeded_at.take().is_some_and(|at| at.elapsed() < head_age);
+                watched.confirm_floors(rid, (head, head_epoch), is_earlier, joined_seq);
+                let is_member = |user: &UserId| joined_seq(user).is_some();
                 let decisions = watched.on_response(rid, head, head_epoch, is_member);
                 apply_decisions(conversation, self.streams, decisions, effects);
                 (entry.pair, entry.head_seq) = (pair, head_seq);

@@ -77,8 +77,8 @@ config::section! {
         /// How long a request waits for the conversation's home, including takeovers, before it
         /// fails with `home_unavailable`.
         home_deadline as "home_deadline_s": Duration = default("30") in SECONDS => Duration::from_secs,
-        /// How long `hello` waits for the homes of the user's conversations. Conversations whose
-        /// home responds later are attached then.
+        /// How long `hello` waits for a replica or for the homes of the user's conversations.
+        /// Conversations whose home responds later are attached then.
         hello_wait as "hello_wait_ms": Duration = default("3000") in MILLIS => Duration::from_millis,
         /// How long events are held after `hello` for the client's first frame. If that frame is a
         /// `sync`, its response is sent first.

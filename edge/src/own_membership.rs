@@ -11,6 +11,7 @@ use wire::stream::ToReplica;
 use wire::{ConversationId, NodeId};
 
 use crate::delivery::dispatcher::Dispatcher;
+pub(crate) use crate::delivery::effects::Membership;
 use crate::route::Route;
 
 /// After this time the request succeeds anyway, because the change itself is committed.
@@ -18,13 +19,6 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// The first pause between two queries. It then doubles up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-
-/// The actor's membership after a command.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Membership {
-    Joined,
-    Left,
-}
 
 /// Runs a command that adds or removes the actor, and waits for their inbox.
 pub(crate) async fn change(

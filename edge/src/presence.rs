@@ -133,7 +133,7 @@ impl Presences {
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.state.lock();
         state.devices.connect(&user, session.number, now_ms);
-        if let Some(privacy_settings) = session.privacy_settings() {
+        if let Some(privacy_settings) = session.privacy_settings().filter(|it| it.is_current) {
             state.devices.set_privacy(&user, privacy_settings.privacy.clone(), now_ms);
         }
         self.wakeup.notify_one();

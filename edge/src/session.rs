@@ -145,12 +145,12 @@ impl Sessions {
 
     /// Registers a session, subscribes it to its conversations and queues `hello`. Events are held
     /// back until the client has had a chance to sync. `on_progress` receives the user's
-    /// conversations.
+    /// conversations and their heads, for which `hello` then waits.
     pub(crate) async fn begin(
         self: &Arc<Self>,
         session: &Arc<Session>,
         starting: Box<Starting>,
-        on_progress: ProgressCallback,
+        on_progress: Option<ProgressCallback>,
     ) {
         self.registry.insert(session);
         // The key may have been withdrawn since the token was verified.
@@ -203,7 +203,7 @@ impl Sessions {
     /// Stops all delivery to a session.
     fn detach(&self, session: &Session) {
         session.outbox.end();
-        session.backfill.end();
+        session.backfill.notify(BackfillRequest::End);
         for conversation in session.take_attached() {
             self.route.interest(&conversation, |interest| interest.detach(&conversation));
         }

@@ -26,6 +26,7 @@ mod fair_shares;
 mod faults;
 mod garbage;
 mod groups;
+mod hello;
 mod http_clients;
 mod identity;
 mod idle;

@@ -357,6 +357,7 @@ fn watching(head_ver: u64) -> Answer {
         head_ts_ms: None,
         joined_seqs: Vec::new(),
         receipt_age_ms: None,
+        head_age_ms: 0,
         restore: wire::Restore::default(),
         visibility: wire::change::HistoryVisibility::default(),
     }

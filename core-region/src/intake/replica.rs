@@ -51,6 +51,12 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 timer.finish(classify(&outcome));
                 stream::reply(rid, outcome)
             }
+            Ok(ToReplica::Positions { rid, reader, left_after_ms }) => {
+                let timer = CORE.start("replica_read");
+                let outcome = positions(&intake, &peer, &reader, left_after_ms).await;
+                timer.finish(classify(&outcome));
+                stream::reply(rid, outcome)
+            }
             Ok(ToReplica::Subscribe) => {
                 if peer.role == NodeRole::Core {
                     let may_see = |shard: &ShardId| gate::may_open(&intake.world, shard, &peer);
@@ -73,6 +79,25 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
             return;
         }
     }
+}
+
+async fn positions(
+    intake: &Intake,
+    peer: &NodeId,
+    reader: &Actor,
+    left_after_ms: u64,
+) -> crate::outbox::Outcome {
+    let stream = intake.world.user_stream_id(&reader.tenant, &reader.user);
+    let stream = stream.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?;
+    check(intake, peer, (reader, stream), &Query::Inbox { after: None, limit: 0 })?;
+    let region = intake.mesh.node().region;
+    let zone = intake.world.zone(stream.shard.zone);
+    // A region that is joining has only some of the rows.
+    if !zone.is_some_and(|zone| zone.active_regions().any(|active| active == region)) {
+        return Err(Refusal::new(ErrorCode::HomeUnavailable, "this region is not active"));
+    }
+    let read = Box::pin(intake.replica.serve_positions(reader, stream, left_after_ms));
+    timeout(READ_TIMEOUT, read).await.unwrap_or_else(|_| Err(timed_out()))
 }
 
 /// A replica that is behind only redirects the edge to the owner, which is not a failure.

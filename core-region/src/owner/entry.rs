@@ -7,6 +7,7 @@ use conversation::dedupe::DEDUPE_RECENT;
 use conversation::scrub::{Horizon, Page, Scrub};
 use conversation::sequencer::Conversation;
 use telemetry::queue::{self, Depth};
+use tokio::time::Instant;
 use wire::change::{Change, Event};
 use wire::command::View;
 use wire::{ConversationKind, Durability, Epoch, RegionId, Slot, UserId};
@@ -20,6 +21,8 @@ pub(super) struct Entry {
     pub(super) committed_ver: u64,
     /// The epoch of the last committed change, as clients see it.
     pub(super) committed_epoch: Epoch,
+    /// When the last change was committed, or when the conversation was loaded if that is later.
+    pub(super) committed_at: Instant,
     /// The last slot of this term that contains a change to the conversation.
     pub(super) last_slot: Option<Slot>,
     /// The seq of the last message that an edge may have acknowledged before this owner (V7).
@@ -58,6 +61,7 @@ impl Entry {
             committed_seq: projected_seq,
             committed_ver: conversation.head_ver(),
             committed_epoch: conversation.last_epoch(),
+            committed_at: Instant::now(),
             last_membership_ver: conversation.head_ver(),
             conversation,
             last_slot: None,
@@ -101,6 +105,7 @@ impl Entry {
     /// Records that a change was committed.
     pub(super) fn record_committed(&mut self, change: &Change) {
         (self.committed_ver, self.committed_epoch) = (change.ver, change.epoch);
+        self.committed_at = Instant::now();
         if let Event::Message(message) = &change.event {
             self.committed_seq = message.seq;
         }

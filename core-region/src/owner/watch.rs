@@ -34,6 +34,7 @@ pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId], resto
         head_ts_ms: Some(entry.conversation.last_ts_ms()),
         joined_seqs,
         receipt_age_ms: entry.receipt_times.age_ms(),
+        head_age_ms: u64::try_from(entry.committed_at.elapsed().as_millis()).unwrap_or(0),
         visibility: entry.conversation.history_visibility(),
         restore,
     }));

@@ -10,6 +10,7 @@
 //! member cannot read messages sent after their removal.
 
 mod latest;
+mod positions;
 mod streams;
 mod withdrawals;
 
@@ -42,6 +43,7 @@ use crate::reads::changes::needs_view;
 use crate::reads::inbox::Recent;
 use crate::reads::thread::ThreadPage;
 use crate::reads::{Page, Pages, Read};
+use crate::restores::Restores;
 use shard_client::ShardClient;
 
 /// Maximum number of changes checked for one response. Beyond that, the edge falls back to the
@@ -61,6 +63,7 @@ pub(crate) struct Replica {
     live: Pages,
     followers: Followers,
     heads: Heads,
+    restores: Restores,
     readers: Readers,
     streams: Mutex<WeightedLru<ConversationId, Conversation>>,
     wall_clock: WallClock,
@@ -80,6 +83,7 @@ impl Replica {
         shard_client: ShardClient,
         followers: Followers,
         heads: Heads,
+        restores: Restores,
         wall_clock: WallClock,
         concurrency: usize,
     ) -> Self {
@@ -98,6 +102,7 @@ impl Replica {
             live,
             followers,
             heads,
+            restores,
             readers,
             streams,
             wall_clock,

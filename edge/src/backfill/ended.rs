@@ -63,7 +63,7 @@ impl SharedNotes {
         {
             return Ok(recent.clone());
         }
-        let since_ms = unix_ms().saturating_sub(LISTED_MS);
+        let since_ms = listed_after_ms();
         let mut recent = Recent::read(backfills, session, (stream, head_ver), since_ms).await?;
         recent.settings.clear();
         let recent = Arc::new(recent);
@@ -79,13 +79,10 @@ impl Backfills {
         session: &Session,
         stream: ConversationId,
     ) -> Result<BTreeMap<ConversationId, u64>, Refusal> {
-        let query =
-            Query::Leaves { after_ms: unix_ms().saturating_sub(LISTED_MS), until_ms: u64::MAX };
+        let query = Query::Leaves { after_ms: listed_after_ms(), until_ms: u64::MAX };
         let answer = self.route.query(stream, Some(session.actor.clone()), query).await?;
         let Answer::Leaves(leaves) = answer else { return Err(internal()) };
-        // A former member cannot fetch the handshakes that decryption needs.
-        let plain = leaves.into_iter().filter(|(id, ..)| !id.is_encrypted());
-        Ok(plain.map(|(id, ver, _)| (id, ver)).collect())
+        Ok(listed(&leaves))
     }
 
     /// Returns the first removal that a client at `after` has missed, and what precedes it.
@@ -252,4 +249,16 @@ pub(super) fn last_seq(removal: &Delivery) -> u64 {
 pub(crate) fn reset_before(removal: &Delivery) -> Queued {
     let position = ChangePosition { ver: removal.change.ver - 1, seq: last_seq(removal) };
     sync::reset(removal.change.conversation, position, 1, None)
+}
+
+/// Returns the Unix time after which removals are listed.
+pub(crate) fn listed_after_ms() -> u64 {
+    unix_ms().saturating_sub(LISTED_MS)
+}
+
+/// Returns the `ver` of each of a user's removals that a listing includes.
+pub(crate) fn listed(leaves: &[(ConversationId, u64, u64)]) -> BTreeMap<ConversationId, u64> {
+    // A former member cannot fetch the handshakes that decryption needs.
+    let plain = leaves.iter().filter(|(id, ..)| !id.is_encrypted());
+    plain.map(|(id, ver, _)| (*id, *ver)).collect()
 }

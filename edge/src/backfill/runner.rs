@@ -71,6 +71,8 @@ struct Runner {
     slow_since: Option<Instant>,
     /// When the events that wait for the response to an announced `sync` are sent without it.
     release_at: Option<Instant>,
+    /// The `sync` whose listing waits for the homes of a new session.
+    listing: Option<u64>,
 }
 
 /// Runs until no work remains or the session ends.
@@ -89,11 +91,12 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         counter: 0,
         slow_since: None,
         release_at: None,
+        listing: None,
     };
     while !runner.session.outbox.is_closed() {
         runner.slow_since =
             runner.slow_since.filter(|_| runner.jobs.values().any(|job| job.overflowed));
-        if runner.jobs.is_empty() && runner.session.backfill.is_finished() {
+        if runner.is_finished() {
             return;
         }
         let session = runner.session.clone();
@@ -107,7 +110,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         }
         runner.send_queries();
         // The last job may have finished without a query.
-        if runner.jobs.is_empty() && runner.session.backfill.is_finished() {
+        if runner.is_finished() {
             return;
         }
         tokio::select! {
@@ -124,6 +127,10 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
 }
 
 impl Runner {
+    fn is_finished(&self) -> bool {
+        self.jobs.is_empty() && self.listing.is_none() && self.session.backfill.is_finished()
+    }
+
     fn on_request(&mut self, request: BackfillRequest) {
         match request {
             BackfillRequest::Behind { conversation, have, slow } => {
@@ -154,6 +161,11 @@ impl Runner {
                     self.jobs.entry(*id).and_modify(|job| job.wants_ended = true);
                 }
             }
+            BackfillRequest::HomesResponded => {
+                if let Some(number) = self.listing.take() {
+                    self.finish_sync(number);
+                }
+            }
             // The main loop will notice that the outbox is closed.
             BackfillRequest::End => {}
         }
@@ -170,6 +182,9 @@ impl Runner {
         let is_first = self.session.outbox.admit_named(after.keys().copied());
         if is_first && self.session.outbox.is_holding() {
             self.release_at = Some(Instant::now() + self.backfills.env.limits.resume_wait);
+        }
+        if is_first && self.session.awaits_homes.load(Ordering::SeqCst) {
+            self.listing = Some(number);
         }
         let named = is_first.then(|| after.keys().copied().collect());
         self.syncs.insert(number, Sync::new(re, after.len(), named));
@@ -460,20 +475,20 @@ impl Runner {
         let mut effects = self.backfills.dispatcher.effects();
         let Some(job) = self.jobs.get_mut(&conversation) else { return true };
         let (session, progress) = (&self.session, &mut job.progress);
-        let rejoined = self.backfills.route.interest(&conversation, |interest| {
+        let (rejoined, known) = self.backfills.route.interest(&conversation, |interest| {
             let rejoined = interest.rejoin(session, &conversation, progress, &mut effects);
             // This happens under the feed's lock, so that no live event is queued in between.
             if matches!(rejoined, RejoinOutcome::Live { .. }) {
                 session.outbox.hold_again(&conversation);
             }
-            rejoined
+            (rejoined, interest.head_for(session, &conversation).unwrap_or_default())
         });
         self.backfills.dispatcher.apply(effects);
         match rejoined {
             RejoinOutcome::Live { head } => {
                 let Some(job) = self.jobs.remove(&conversation) else { return true };
                 // If only edits were backfilled, `head.seq` does not reflect the last message.
-                let head_seq = head.seq.max(job.live_until.seq);
+                let head_seq = head.seq.max(job.live_until.seq).max(known.seq);
                 for number in job.syncs {
                     if let Some(sync) = self.syncs.get_mut(&number) {
                         sync.caught_up(conversation, head_seq, head.ver);

@@ -28,6 +28,8 @@ pub(crate) enum BackfillRequest {
         /// The conversations in which the client requests the rest of an ended membership.
         ended: Vec<ConversationId>,
     },
+    /// [`Session::awaits_homes`](super::Session::awaits_homes) has become false.
+    HomesResponded,
     /// The session has ended.
     End,
 }
@@ -61,11 +63,14 @@ impl BackfillQueue {
         is_new
     }
 
-    /// Notifies the task, if there is one, that the session has ended.
-    pub(crate) fn end(&self) {
-        let is_running = self.0.lock().is_some();
-        if is_running {
-            let _ = self.push(BackfillRequest::End);
+    /// Adds a request only if a task is running.
+    pub(crate) fn notify(&self, request: BackfillRequest) {
+        let waker = self.0.lock().as_mut().and_then(|queue| {
+            queue.waiting.push_back(request);
+            queue.waker.take()
+        });
+        if let Some(waker) = waker {
+            waker.wake();
         }
     }
 

@@ -11,7 +11,7 @@ use wire::signal::SignalDelivery;
 use wire::{ConversationId, UserId};
 
 use super::Interest;
-use super::effects::{Backfill, Effects, Hole};
+use super::effects::{Backfill, Effects, Hole, Membership};
 use super::encoder::EventEncoder;
 use super::own_writes::OwnWrites;
 use super::recipient::AttachGuard;
@@ -162,7 +162,7 @@ impl Feed for Dispatcher {
     fn apply(self: &Arc<Self>, effects: Effects) {
         let Effects {
             backfills,
-            joins,
+            memberships,
             holes,
             direct_peers,
             settings,
@@ -191,7 +191,15 @@ impl Feed for Dispatcher {
         for (session, user) in direct_peers {
             self.notify(|observer| observer.on_direct_peer(&session, user));
         }
-        for (session, conversation, at_ver) in joins {
+        for (session, membership, conversation, at_ver) in memberships {
+            if membership == Membership::Left {
+                let mut effects = self.effects();
+                self.route.interest(&conversation, |interest| {
+                    interest.record_leave(&session, (conversation, at_ver), &mut effects);
+                });
+                self.apply(effects);
+                continue;
+            }
             let from = StartAt::After(at_ver.saturating_sub(1));
             self.attach(&session, conversation, from, None);
             // The user has already seen the join in their own stream.

@@ -13,8 +13,9 @@ pub(crate) struct Effects {
     /// The capacity of each outbox.
     pub(crate) bound: Bound,
     pub(crate) backfills: Vec<Backfill>,
-    /// Sessions whose user has joined a conversation, with the version of the join.
-    pub(crate) joins: Vec<(Arc<Session>, ConversationId, u64)>,
+    /// Sessions whose user has joined or left a conversation, with the version of that change,
+    /// oldest first.
+    pub(crate) memberships: Vec<(Arc<Session>, Membership, ConversationId, u64)>,
     pub(crate) holes: Vec<Hole>,
     /// Sessions and the other member of one of their direct conversations.
     pub(crate) direct_peers: Vec<(Arc<Session>, UserId)>,
@@ -26,6 +27,13 @@ pub(crate) struct Effects {
     pub(crate) own_signals: Vec<(TenantId, SignalDelivery)>,
     /// The last restore of the shard's zone, if its owner has reported it.
     pub(crate) restore: Option<(ZoneId, Restore)>,
+}
+
+/// A user's membership after a change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Membership {
+    Joined,
+    Left,
 }
 
 /// A session was taken off the live feed of a conversation and needs the changes after `have`.
@@ -51,7 +59,7 @@ impl Effects {
         Self {
             bound,
             backfills: Vec::new(),
-            joins: Vec::new(),
+            memberships: Vec::new(),
             holes: Vec::new(),
             direct_peers: Vec::new(),
             settings: Vec::new(),

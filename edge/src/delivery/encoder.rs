@@ -12,7 +12,7 @@ use wire::client::event::{BehindPayload, GroupPayload};
 use wire::command::{Actor, Delivery, View};
 use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
-use super::effects::Effects;
+use super::effects::{Effects, Membership};
 use super::payloads::{self, Names};
 use super::retractions::{Context, Held, Recording};
 use crate::auth::erased::ErasedUsers;
@@ -141,7 +141,11 @@ impl EncodedEvent {
             return Pushed::Full;
         }
         if let Event::User(UserEvent::Joined(joined)) = event {
-            effects.joins.push((session.clone(), joined.conversation, joined.at_ver));
+            let (id, ver) = (joined.conversation, joined.at_ver);
+            effects.memberships.push((session.clone(), Membership::Joined, id, ver));
+        } else if let Event::User(UserEvent::Left(left)) = event {
+            let (id, ver) = (left.conversation, left.at_ver);
+            effects.memberships.push((session.clone(), Membership::Left, id, ver));
         }
         if conversation.kind == ConversationKind::User
             && matches!(

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use wire::command::{Actor, Answer, InboxCursor, InboxItem, Query, Refusal};
+use wire::command::{Actor, Answer, InboxCursor, InboxItem, Positions, Query, Refusal};
 use wire::stream::ToReplica;
 use wire::{ConversationId, Durability, ErrorCode, NodeId};
 
@@ -203,6 +203,21 @@ impl Dispatcher {
         let (reader, query) = (reader.clone(), query.clone());
         self.query_replica(&replica, ToReplica::Read { rid: 1, reader, conversation, query, as_of })
             .await
+    }
+
+    /// Reads the positions from which a new session can start, if a replica has them.
+    pub(crate) async fn read_positions(
+        &self,
+        user_stream: ConversationId,
+        reader: &Actor,
+        left_after_ms: u64,
+    ) -> Option<Box<Positions>> {
+        let replica = self.route.replica_of(&user_stream)?;
+        let read = ToReplica::Positions { rid: 1, reader: reader.clone(), left_after_ms };
+        let Answer::Positions(positions) = self.query_replica(&replica, read).await? else {
+            return None;
+        };
+        Some(positions)
     }
 
     async fn query_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::people;
 use wire::client::event::ReceiptKind;
 use wire::command::{Answer, PersonView, PrivateData, Query};
 use wire::person::Profile;
@@ -18,6 +17,14 @@ use crate::client::{PrivacySettings, Session};
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Maximum number of attempts after a session has ended with read receipts still held.
 const ATTEMPTS_AFTER_END: usize = 20;
+
+impl PrivacySettings {
+    /// Returns settings that may be out of date.
+    pub(crate) fn new(profile: &Profile, private: &PrivateData) -> Self {
+        let privacy = Arc::new(conversation::people::privacy(profile, private));
+        Self { privacy, read_receipts: private.settings.read_receipts, is_current: false }
+    }
+}
 
 impl Dispatcher {
     /// Loads the settings, retrying until the session ends. Until then the user appears offline and
@@ -34,10 +41,8 @@ impl Dispatcher {
             let is_holding = || session.read_gate.lock().is_holding();
             while !session.outbox.is_closed() || (is_holding() && late_attempts.next().is_some()) {
                 if let Some((profile, private)) = dispatcher.query_settings(&session).await {
-                    session.set_privacy_settings(PrivacySettings {
-                        read_receipts: private.settings.read_receipts,
-                        privacy: Arc::new(people::privacy(&profile, &private)),
-                    });
+                    let settings = PrivacySettings::new(&profile, &private);
+                    session.set_privacy_settings(PrivacySettings { is_current: true, ..settings });
                     dispatcher.notify(|observer| observer.on_settings_loaded(&session));
                     let marks = Marks(private.marked_unread);
                     let held = session.read_gate.lock().end_load(load, marks);

@@ -1,17 +1,31 @@
 //! Selects and queries a read replica of a shard.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use telemetry::trace::{Kind, Span};
 use topology::placement::{self, LiveNodes};
 use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
-use wire::{ConversationId, Durability, NodeId, RegionId, ShardId};
+use wire::{ConversationId, Durability, NodeId, NodeRole, RegionId, ShardId, ZoneId};
 
 use super::Route;
 use super::feed::Feed;
 
+/// A round trip that takes longer than this is worth avoiding.
+const NEAR_ROUND_TRIP_MAX: Duration = Duration::from_millis(10);
+
 impl<F: Feed> Route<F> {
+    /// Returns whether some core of the zone is far from this edge.
+    pub(crate) fn is_distant(&self, zone: ZoneId) -> bool {
+        let Some(zone) = self.env.world.zone(zone) else { return false };
+        let members = self.env.mesh.membership().borrow().clone();
+        let nodes = members.nodes.keys();
+        nodes
+            .filter(|node| node.role == NodeRole::Core && zone.regions.contains(&node.region))
+            .any(|core| self.env.mesh.min_rtt(core) > Some(NEAR_ROUND_TRIP_MAX))
+    }
+
     /// Returns a core in the nearest region that stores the conversation.
     /// Returns `None` if the owner of a single-region shard or zone is in that region, because the
     /// owner reads only there anyway.
@@ -82,6 +96,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Inbox { head_ver, .. } => Some(*head_ver),
         Answer::Noted
         | Answer::Watching { .. }
+        | Answer::Positions(_)
         | Answer::Moving(_)
         | Answer::TransferAccepted { .. }
         | Answer::Recent { .. }

@@ -132,7 +132,7 @@ impl OpenSession {
                 AttachProgress::Complete { stream, ver } => *user_stream = Some((stream, ver)),
             }
         };
-        open.shared.sessions.begin(&open.session, starting, Arc::new(on_progress)).await;
+        open.shared.sessions.begin(&open.session, starting, Some(Arc::new(on_progress))).await;
         // Responses that arrive after this point are ignored.
         let (memberships, user_stream) = std::mem::take(&mut *progress.lock());
         let Some(user_stream) = user_stream else {

@@ -34,7 +34,7 @@ fn run<S: AsyncRead + AsyncWrite + Unpin + Send>(
     starting: Box<Starting>,
 ) -> impl Future<Output = ()> + Send {
     async move {
-        Box::pin(shared.sessions.begin(&session, starting, Arc::new(|_| {}))).await;
+        Box::pin(shared.sessions.begin(&session, starting, None)).await;
         metrics::counter!("hearth_sessions_started_total").increment(1);
         let end = pump::pump(&shared, &session, &mut socket).await;
         shared.sessions.end(&session);

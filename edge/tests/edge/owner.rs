@@ -369,6 +369,7 @@ impl Homes {
                     head_ts_ms,
                     joined_seqs: Vec::new(),
                     receipt_age_ms: None,
+                    head_age_ms: 0,
                     restore: wire::Restore::default(),
                     visibility: wire::change::HistoryVisibility::All,
                 }),

@@ -155,7 +155,7 @@ impl Replica {
 
     /// Queries the owner for the head and the actor's membership in the background, so that later
     /// reads can be served here.
-    fn ask_owner(&self, actor: &Actor, key: ReaderKey, shard: ShardId) {
+    pub(super) fn ask_owner(&self, actor: &Actor, key: ReaderKey, shard: ShardId) {
         let conversation = key.0;
         let origin = conversation.shard;
         let is_plausible = (shard.zone, shard.durability) == (origin.zone, origin.durability);

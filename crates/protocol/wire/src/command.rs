@@ -4,6 +4,7 @@ mod answer;
 mod keys;
 mod mesh;
 mod mls;
+mod positions;
 mod query;
 mod refusal;
 mod thread;
@@ -25,6 +26,7 @@ pub use keys::{
 };
 pub use mesh::{Administration, ExpectedTransfer, MeshCommand, ScrubTarget, TableWrite, TextField};
 pub use mls::{MlsCommand, VerifiedCommit};
+pub use positions::{Positions, StoredPosition};
 pub use query::{InboxCursor, Permission, Query};
 pub use refusal::Refusal;
 pub use thread::{

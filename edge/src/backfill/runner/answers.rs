@@ -103,6 +103,7 @@ impl Runner {
 
     pub(super) fn finish_sync(&mut self, number: u64) {
         if self.syncs.get(&number).is_some_and(|sync| sync.remaining == 0)
+            && self.listing != Some(number)
             && let Some(mut sync) = self.syncs.remove(&number)
         {
             let (weight, first_named) = (sync.weight, sync.first_named.take());

@@ -18,11 +18,30 @@ pub(super) struct Waiting<S> {
     pub(super) request_id: Option<u64>,
     pub(super) readds: Readds,
     pub(super) pause_pending: bool,
+    /// Set if the client has been promised the changes from before the owner's response.
+    pub(super) floor: Option<Floor>,
+}
+
+/// The start of a subscriber that was greeted before the owner responded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Floor {
+    /// The subscriber receives the changes after this one, if its user was a member then.
+    pub(super) ver: u64,
+    /// Identifies the membership that the user's stream has listed.
+    pub(super) joined_seq: u64,
+    /// Whether the owner has reported that this membership has ended.
+    pub(super) has_ended: bool,
 }
 
 impl<S> Waiting<S> {
     pub(super) fn new(client: S, from: StartAt) -> Self {
-        Self { client, from, request_id: None, readds: Readds::default(), pause_pending: false }
+        let readds = Readds::default();
+        Self { client, from, request_id: None, readds, pause_pending: false, floor: None }
+    }
+
+    /// Returns whether the subscriber waits for its user's stream instead of the owner.
+    pub(super) fn awaits_leave(&self) -> bool {
+        self.floor.is_some_and(|floor| floor.has_ended)
     }
 }
 

@@ -497,3 +497,22 @@ fn live_at(rejoined: RejoinOutcome) -> Option<u64> {
         RejoinOutcome::Missing | RejoinOutcome::Gone => None,
     }
 }
+
+#[test]
+fn a_replay_from_a_floor_reaches_only_its_own_subscriber() {
+    let subscriber = |id| TestSubscriber { id, user: user_id(id) };
+    let client = || Client { room: 9, is_member: true, ..Client::default() };
+    let (mut watched, mut clients) = (Watched::default(), Clients(vec![client(), client()]));
+    watched.add_pending(subscriber(0), 1);
+    assert!(watched.set_floor(SubscriberId(0), 1, Some((2, Epoch(1)))));
+    watched.add_pending(subscriber(1), 0);
+    assert_eq!(watched.build_request(1, 9).after_ver, Some(2));
+    let (head, epoch) = (ChangePosition { ver: 4, seq: 4 }, Some(Epoch(1)));
+    watched.confirm_floors(1, (head, epoch), false, |_| Some(1));
+    assert_eq!(watched.on_response(1, head, epoch, |_| true), []);
+    for ver in 3..=4 {
+        watched.offer(TestChange { ver, epoch: 1, kind: Kind::Message }, &mut clients);
+    }
+    assert_eq!((clients.0[0].received.len(), clients.0[1].received.len()), (2, 0));
+    assert_eq!(watched.live().count(), 2, "both receive signals");
+}

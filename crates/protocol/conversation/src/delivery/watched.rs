@@ -4,6 +4,7 @@
 //! or when it requests changes that it missed. A backfill then sends it changes from history until
 //! it can rejoin the live events, without gaps or duplicates.
 
+mod floors;
 mod pausing;
 mod requests;
 
@@ -29,13 +30,19 @@ pub struct Watched<S, E> {
     cursor: Option<EdgeCursor<E>>,
     /// The position of the cursor. `None` while the seq at that position is unknown.
     position: Option<ChangePosition>,
+    /// The owner's head, if the position is unknown until the cursor reaches it.
+    awaited_head: Option<(ChangePosition, Epoch)>,
+    /// The start of the cursor, if that is a [floor](floors) and the owner has not responded yet.
+    seed: Option<u64>,
+    /// The changes up to this `ver` are replayed only for the subscribers that have a floor.
+    replayed_ver: u64,
     /// The last `ver` reported by the owner. That change is readable and will arrive on the feed.
     head_ver: u64,
     subscribers: Vec<Subscription<S>>,
     waiting: Vec<Waiting<S>>,
     /// Approximate number of ended subscribers that have not been removed yet.
     ended: usize,
-    /// The most recent changes, buffered while any subscriber is paused.
+    /// The most recent changes, buffered while any subscriber is paused or has a floor.
     recent: Option<VecDeque<E>>,
     /// Whether the conversation is watched on the current stream. Further watch requests on that
     /// stream only check more users.
@@ -47,6 +54,9 @@ impl<S, E> Default for Watched<S, E> {
         Self {
             cursor: None,
             position: None,
+            awaited_head: None,
+            seed: None,
+            replayed_ver: 0,
             head_ver: 0,
             subscribers: Vec::new(),
             waiting: Vec::new(),
@@ -204,18 +214,16 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
 
     /// Records that a subscriber's user was re-added after `ver`. The preceding removal may not
     /// have been delivered yet.
-    pub fn record_readd(&mut self, id: SubscriberId, ver: u64) {
-        let subscribed = self.subscribers.iter_mut().find(|entry| entry.client.id() == id);
-        let readds = match subscribed {
-            Some(subscriber) => Some(&mut subscriber.readds),
-            None => {
-                let waiting = self.waiting.iter_mut().find(|entry| entry.client.id() == id);
-                waiting.map(|waiting| &mut waiting.readds)
+    pub fn record_readd(&mut self, id: SubscriberId, ver: u64) -> Vec<Effect<S>> {
+        if let Some(index) = self.index_of(id) {
+            self.subscribers[index].readds.insert(ver);
+        } else if let Some(index) = self.waiting_index_of(id) {
+            self.waiting[index].readds.insert(ver);
+            if self.waiting[index].awaits_leave() {
+                return self.start_after(index, ver);
             }
-        };
-        if let Some(readds) = readds {
-            readds.insert(ver);
         }
+        Vec::new()
     }
 
     /// Records that a subscriber has ended. Ended subscribers are removed in batches, because
@@ -246,7 +254,7 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
 
     fn release_recent(&mut self) {
         let is_paused = |subscriber: &Subscription<S>| subscriber.state == State::Paused;
-        if self.recent.is_some() && !self.subscribers.iter().any(is_paused) {
+        if self.recent.is_some() && !self.subscribers.iter().any(is_paused) && !self.has_floors() {
             self.recent = None;
         }
     }
@@ -309,7 +317,7 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         let position = event.seqs().map(|seqs| ChangePosition { ver, seq: seqs.before });
         let to = position.unwrap_or(ChangePosition { ver, seq: 0 });
         self.position = position;
-        self.head_ver = ver;
+        (self.head_ver, self.replayed_ver) = (ver, 0);
         if let Some(recent) = &mut self.recent {
             recent.clear();
         }
@@ -323,6 +331,9 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         for waiting in &mut self.waiting {
             if let StartAt::After(from) = &mut waiting.from {
                 *from = ver.min(*from);
+            }
+            if let Some(floor) = &mut waiting.floor {
+                floor.ver = ver.min(floor.ver);
             }
         }
         effects.push(Effect::Forked { after_ver: ver });
@@ -363,7 +374,9 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         let before = ChangePosition { ver: ver - 1, seq: seq_before.unwrap_or(0) };
         let after =
             seqs.map(|seqs| seqs.after).or(seq_before).map(|seq| ChangePosition { ver, seq });
-        self.position = after;
+        let awaited = self.awaited_head.take_if(|(head, _)| head.ver <= ver);
+        let awaited = awaited.filter(|(head, epoch)| (head.ver, *epoch) == (ver, event.epoch()));
+        self.position = after.or(awaited.map(|(head, _)| head));
         self.head_ver = self.head_ver.max(ver);
         let (mut is_paused, mut is_gone) = (false, false);
         for subscriber in &mut self.subscribers {
@@ -375,6 +388,9 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
                 State::Gone => continue,
                 State::After(from) if ver <= from => {
                     outboxes.skip(&subscriber.client, &event);
+                    if ver == from && ver <= self.replayed_ver && subscriber.ahead.is_none() {
+                        subscriber.state = State::Live;
+                    }
                     continue;
                 }
                 State::After(_) => (subscriber.state, subscriber.ahead) = (State::Live, None),
@@ -418,12 +434,14 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             // which has only the current text.
             recent.drain(..=replaced);
         }
-        if is_paused {
+        if is_paused || self.has_floors() {
             let recent = self.recent.get_or_insert_default();
             recent.push_back(event);
             if recent.len() > RECENT_MAX {
                 recent.pop_front();
             }
+        } else {
+            self.recent = None;
         }
     }
 

@@ -13,6 +13,7 @@
 //! in order, and none from outside its membership. Once nothing is in flight, it has exactly the
 //! contents of the log.
 
+mod floors;
 mod memberships;
 mod settling;
 

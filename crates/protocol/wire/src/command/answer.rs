@@ -314,7 +314,11 @@ pub enum Answer {
         /// No receipt has arrived for at least this long. `None` if there are no receipts, and on a
         /// relayed feed.
         receipt_age_ms: Option<u64>,
+        /// The latest change was committed at least this long ago.
+        head_age_ms: u64,
     },
+    /// Response to [`ToReplica::Positions`](crate::stream::ToReplica::Positions).
+    Positions(Box<super::Positions>),
     /// Response to [`MeshCommand::Move`](super::MeshCommand::Move): the conversation is moving or
     /// has moved to this shard.
     Moving(Home),
@@ -499,13 +503,14 @@ kinds! {
     4 => Changes { changes, head_ver },
     5 => Inbox { lines, next, head_ver },
     6 => Noted,
-    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms, joined_seqs, visibility, restore, receipt_age_ms },
+    7 => Watching { head_ver, head_seq, members; head_epoch, pair, head_ts_ms, joined_seqs, visibility, restore, receipt_age_ms, head_age_ms },
     8 => Moving(home),
     9 => TransferAccepted { everywhere },
     16 => Recent { lines, next },
     17 => ConversationCount(count),
     18 => Leaves(leaves),
     19 => InboxEntry { conversation, is_member, at_ver, head_ver },
+    20 => Positions(positions),
     100 => Receipts { members, read_count },
     110 => Invited { expires_at_ms },
     111 => Restrictions { restrictions, next },

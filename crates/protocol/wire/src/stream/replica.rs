@@ -42,6 +42,15 @@ pub enum ToReplica {
         /// The response must include this change.
         at_least_ver: u64,
     },
+    /// Reads the [`Positions`](crate::command::Positions) from which a new session of a user can start.
+    Positions {
+        /// The request id, unique on the stream and echoed in the reply.
+        rid: u64,
+        /// The user.
+        reader: Actor,
+        /// The conversations that the user has left since this Unix time are listed too.
+        left_after_ms: u64,
+    },
     /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this.
     Subscribe,
     /// Asks for the announcements that were [paused](Announcement::Paused).
@@ -131,5 +140,6 @@ kinds! {
     151 => ReadLatest { rid, reader, conversation, shard, query, at_least_ver },
     152 => Subscribe,
     157 => Resume,
+    158 => Positions { rid, reader, left_after_ms },
     UNSUPPORTED => Unsupported { kind },
 }

@@ -3,9 +3,9 @@
 use super::golden::check;
 use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
-use crate::command::Query;
+use crate::command::{Answer, PersonView, Positions, Query, StoredPosition};
 use crate::ids::Epoch;
-use crate::stream::{AnnouncedHead, Announcement, AsOf, ToReplica};
+use crate::stream::{AnnouncedHead, Announcement, AsOf, FromOwner, ToReplica};
 
 fn as_of() -> AsOf {
     AsOf { ver: 300, seq: 250, epoch: Epoch(7) }
@@ -66,4 +66,26 @@ fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
     assert_numbered_compat([read, ToReplica::Subscribe]);
     assert_numbered_compat([frame, terms, batch]);
     assert_record_compat(&head);
+}
+
+#[test]
+fn frames_for_positions_are_stable_and_tolerate_newer_fields() {
+    let conversation = samples::conversation();
+    let request = ToReplica::Positions { rid: 1, reader: samples::actor(), left_after_ms: 9 };
+    let stored =
+        StoredPosition { conversation, at_ver: 5, joined_seq: 3, head: Some((300, Epoch(7))) };
+    let positions = Positions {
+        stream_ver: 12,
+        conversations: vec![stored],
+        leaves: vec![(conversation, 4, 10)],
+        person: PersonView { profile: crate::person::Profile::default(), private: None },
+        restore: crate::Restore::default(),
+    };
+    assert_record_compat(&stored);
+    assert_record_compat(&positions);
+    let reply = FromOwner::Reply { rid: 1, result: Ok(Answer::Positions(Box::new(positions))) };
+    let encoded = [("request", request.to_bytes()), ("reply", reply.to_bytes())];
+    check("positions", encoded.map(|(name, bytes)| (name, bytes.to_vec())));
+    assert_numbered_compat([request]);
+    assert_numbered_compat([reply]);
 }

@@ -626,6 +626,7 @@ pub(super) fn answers() -> Vec<(&'static str, Answer)> {
                 head_ts_ms: Some(1_767_225_600_000),
                 joined_seqs: vec![4],
                 receipt_age_ms: Some(250),
+                head_age_ms: 90,
                 restore: crate::Restore { era: crate::Era(2), shared_until_ms: Some(9) },
                 visibility: crate::change::HistoryVisibility::Joined,
             },

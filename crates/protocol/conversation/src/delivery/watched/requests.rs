@@ -31,7 +31,9 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         let after_epoch =
             self.cursor.as_ref().filter(|_| after_ver.is_some()).and_then(EdgeCursor::epoch);
         let is_unsent = |waiting: &&mut Waiting<S>| {
-            waiting.request_id.is_none() && matches!(waiting.from, StartAt::Now { .. })
+            waiting.request_id.is_none()
+                && matches!(waiting.from, StartAt::Now { .. })
+                && !waiting.awaits_leave()
         };
         let mut unsent = self.waiting.iter_mut().filter(is_unsent);
         let mut users = Vec::new();
@@ -74,6 +76,7 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
         if head.ver == cursor {
             self.position.get_or_insert(head);
         }
+        self.awaited_head = head_epoch.filter(|_| self.position.is_none()).map(|it| (head, it));
         let mut effects = Vec::new();
         for mut waiting in self.take_waiting(rid) {
             waiting.client.on_response();
@@ -99,9 +102,17 @@ impl<S: Subscriber, E: Deliverable> Watched<S, E> {
             if is_ahead && let StartAt::Now { at_ver } = waiting.from {
                 waiting.from = StartAt::After(head.ver.max(at_ver.saturating_sub(1)));
             }
+            // The replay from another subscriber's floor may precede this user's membership.
+            if cursor < self.replayed_ver
+                && let StartAt::Now { at_ver } = waiting.from
+            {
+                self.replayed_ver = self.replayed_ver.max(head.ver);
+                waiting.from = StartAt::After(head.ver.max(at_ver.saturating_sub(1)));
+            }
             effects.extend(self.subscribe(waiting, cursor, Some(head)));
         }
         self.pause_pending(&mut effects);
+        self.release_recent();
         effects
     }
 

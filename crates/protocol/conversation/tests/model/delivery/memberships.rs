@@ -144,7 +144,8 @@ impl State {
             return;
         };
         if std::mem::replace(&mut self.is_subscribed, true) {
-            return self.watched.record_readd(ID, join.ver - 1);
+            assert_eq!(self.watched.record_readd(ID, join.ver - 1), []);
+            return;
         }
         let effects = self.watched.join(who(0), join.ver - 1);
         self.apply(effects);

@@ -21,7 +21,7 @@ impl Restores {
     }
 
     /// Retries for as long as the store is unavailable, as a claim does.
-    pub(super) async fn load(&self, store: &dyn Store, zone: ZoneId) -> Restore {
+    pub(crate) async fn load(&self, store: &dyn Store, zone: ZoneId) -> Restore {
         let read = || async move {
             loop {
                 match store::restore::last(store, zone).await {
@@ -36,7 +36,7 @@ impl Restores {
         *self.0[&zone].get_or_init(read).await
     }
 
-    pub(super) fn loaded(&self, zone: ZoneId) -> Restore {
+    pub(crate) fn loaded(&self, zone: ZoneId) -> Restore {
         *self.0[&zone].get().expect("the record is loaded before every claim")
     }
 }
