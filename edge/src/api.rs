@@ -13,6 +13,7 @@ mod changes;
 mod config;
 mod conversations;
 mod devices;
+mod direct;
 mod directory;
 mod external_ids;
 mod forward;
@@ -59,7 +60,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
     let has_hsts = browsers::needs_hsts(&shared.env.public_url);
     transports
         .route("/v1/ws/token", post(token::stream_token).layer(Extension(NeedsDevice)))
-        .route("/v1/conversations", get(listing::list).post(conversations::open))
+        .route("/v1/conversations", get(listing::list).post(direct::open))
         .route("/v1/conversations/{id}/messages", get(messages::history))
         .route(
             "/v1/conversations/{id}/messages/{seq}",

@@ -10,6 +10,7 @@ use hearth_stories::deployment::{Deployment, Node, NodeRole, REGIONS};
 use hearth_stories::doctor::failed_checks;
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::mesh::{Mesh, hearth};
+use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
@@ -72,6 +73,30 @@ async fn the_release_and_this_build_open_each_others_data_directory() {
             for region in REGIONS {
                 diary.write(&mesh.edge(region)).await;
             }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn a_direct_conversation_of_the_release_keeps_its_id_and_its_blocks() {
+    let release = release();
+    let mut mesh = Mesh::up_with_program(&release);
+    let user = |mesh: &Mesh, n: usize, name: &str| User::new(mesh, REGIONS[n], "demo", name);
+    let id = user(&mesh, 0, "ann").direct("bob").await;
+    assert_eq!(user(&mesh, 0, "ann").status("PUT", "/v1/blocks/cid", Value::Null).await, 204);
+    for program in [hearth(), &release] {
+        mesh.stop();
+        mesh.start_program(program);
+        for n in 0..REGIONS.len() {
+            let [ann, bob, cid] = ["ann", "bob", "cid"].map(|name| user(&mesh, n, name));
+            assert_eq!(bob.direct("ann").await, id);
+            bob.send(&id, "hello").await;
+            assert_eq!(ann.status("PUT", "/v1/blocks/bob", Value::Null).await, 204);
+            assert_eq!(bob.try_send(&id).await, "blocked");
+            ann.delete("/v1/blocks/bob").await;
+            let open = json!({"kind": "direct", "user_id": "ann"});
+            assert_eq!(cid.code("POST", "/v1/conversations", open).await, "blocked");
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Tests of direct conversations.
 
 use hearth_stories::http;
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
+use hearth_stories::user::User;
 use serde_json::json;
 
 use crate::text;
@@ -58,4 +59,49 @@ async fn a_direct_conversation_delivers_to_both_users_and_rejects_everyone_else(
         http::post(&near, "/v1/conversations", &ann, json!({"kind": "direct", "user_id": "ann"}))
             .await;
     assert_eq!((with_self.status, with_self.code()), (400, "bad_request"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_direct_conversation_is_placed_like_a_group_and_keeps_its_blocks() {
+    let mut mesh = Mesh::in_world(&small_world().replace("zone = \"eu\"", "zone = \"global\""));
+    let (regions, mut opened) = (mesh.regions(), Vec::new());
+    let cases = ["demo", "demo-eu"].into_iter().flat_map(|it| [(it, None), (it, Some("mls"))]);
+    for ((tenant, encryption), n) in cases.flat_map(|case| (0..3).map(move |n| (case, n))) {
+        let [a, b] = ["a", "b"].map(|name| format!("{name}{}", opened.len()));
+        let region = |n: usize| &regions[n % 3];
+        let ann = User::new(&mesh, region(n), tenant, &a);
+        let bob = User::new(&mesh, region(n + 1), tenant, &b);
+        let open =
+            |with: &str| json!({"kind": "direct", "user_id": with, "encryption": encryption});
+        let block = format!("/v1/blocks/{b}");
+        let is_blocked = async |id: &str| {
+            let key = format!("m{}", rand::random::<u64>());
+            let message = json!({"conversation_id": id, "client_msg_id": key, "body": "hi"});
+            bob.request("POST", "/v1/messages", message).await.body["code"] == "blocked"
+        };
+
+        // The block precedes the conversation.
+        assert_eq!(ann.status("PUT", &block, json!(null)).await, 204);
+        let neighbour = bob.in_region(&mesh, region(n));
+        assert_eq!(neighbour.code("POST", "/v1/conversations", open(&a)).await, "blocked");
+        let direct = ann.request_ok("POST", "/v1/conversations", open(&b)).await;
+        let group = ann.request_ok("POST", "/v1/groups", json!({"name": "g", "members": []})).await;
+        for field in ["home_region", "durability"] {
+            assert_eq!(direct[field], group[field], "{tenant} {encryption:?} {n}");
+        }
+        let id = text(&direct["conversation_id"]);
+        assert!(is_blocked(&id).await);
+        ann.delete(&block).await;
+        assert!(!is_blocked(&id).await);
+        assert_eq!(ann.status("PUT", &block, json!(null)).await, 204);
+        assert!(is_blocked(&id).await);
+        opened.push((tenant, region(n + 2).clone(), b, open(&a), id));
+    }
+    mesh.stop();
+    mesh.start();
+    for (tenant, region, name, request, id) in opened {
+        let again = User::new(&mesh, &region, tenant, &name);
+        let again = again.request("POST", "/v1/conversations", request).await;
+        assert_eq!((again.status, text(&again.body["conversation_id"])), (200, id));
+    }
 }

@@ -154,7 +154,8 @@ async fn a_direct_conversation_is_not_found_for_others_whether_or_not_it_exists(
         let id = topology::World::default_world().direct_id(&tenant, &users[0], &users[1]);
         id.unwrap().to_string()
     };
-    assert_eq!(direct_id("bob"), existing);
+    let unique = |id: &str| id.parse::<wire::ConversationId>().unwrap().unique;
+    assert_eq!(unique(&direct_id("bob")), unique(&existing));
     let bot = text(&http::post(&edge, "/v1/bots", &admin, json!({})).await.body["token"]);
 
     for token in [mesh.token("eve"), admin, bot] {

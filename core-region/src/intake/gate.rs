@@ -349,7 +349,12 @@ fn check_user_command(
         | UserCommand::JoinOpen { .. }
         | UserCommand::Restrict { .. }
         | UserCommand::RevokeInvites { .. } => id.kind.is_chat(),
-        UserCommand::OpenDirect { with } => is_direct(world, id, actor, with),
+        UserCommand::OpenDirect { with } => id.is_direct_of(&actor.tenant, &actor.user, with),
+        UserCommand::PlaceDirect { with, shard } => {
+            let record = world.direct_id(&actor.tenant, &actor.user, with);
+            record.is_some_and(|plain| [plain, plain.encrypted()].contains(id))
+                && shard.is_none_or(|it| it.zone == id.shard.zone && world.has_shard(&it))
+        }
         UserCommand::Send(_) | UserCommand::Amend { .. } | UserCommand::Pin { .. } => {
             id.kind != ConversationKind::User
         }
@@ -370,7 +375,9 @@ fn check_user_command(
         | UserCommand::Block { since: None, .. } => {
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
-        UserCommand::Block { user, since: Some(_), .. } => is_direct(world, id, actor, user),
+        UserCommand::Block { user, since: Some(_), .. } => {
+            id.is_direct_of(&actor.tenant, &actor.user, user)
+        }
     })
 }
 
@@ -422,7 +429,7 @@ fn check_mesh_command(
         }
         MeshCommand::NoteBlocked { user, .. } => {
             check_tenant_zone(world, shard, actor)?;
-            is_direct(world, id, actor, user)
+            id.is_direct_of(&actor.tenant, &actor.user, user)
         }
         MeshCommand::Write(_) if world.zone_table_id(shard.zone) == Some(*id) => true,
         MeshCommand::Write(write) => {
@@ -439,12 +446,6 @@ fn check_mesh_command(
             root.is_some_and(|root| id.is_on_path(root, actor.user.as_str()))
         }
     })
-}
-
-/// Returns whether `id` is the actor's plain or encrypted direct conversation with `other`.
-fn is_direct(world: &World, id: &ConversationId, actor: &Actor, other: &wire::UserId) -> bool {
-    let plain = world.direct_id(&actor.tenant, &actor.user, other);
-    plain.is_some_and(|plain| [plain, plain.encrypted()].contains(id))
 }
 
 fn require_supported(allowed: bool) -> Result<(), Refusal> {

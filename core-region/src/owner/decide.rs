@@ -115,6 +115,10 @@ impl Decider {
         if is_advisory && matches!(outcome, Ok(Answer::Noted)) {
             return to.reply(outcome);
         }
+        // A placement is permanent, and the opening that follows checks that there is none.
+        if matches!(outcome, Ok(Answer::Direct { .. })) {
+            return self.reply_unconfirmed(entry, to, outcome);
+        }
         if is_send {
             self.send_provisional_ack(entry, &to, &outcome);
         }

@@ -1,11 +1,12 @@
-//! Tests that a user stream forwards blocks to direct conversations.
+//! Tests that a user stream forwards blocks to direct conversations, wherever they are placed.
 
-use wire::ErrorCode;
 use wire::command::{Answer, Query, UserCommand};
 use wire::person::ProfileChange;
+use wire::version::{Feature, Features};
+use wire::{ConversationId, ErrorCode};
 
 use super::edge::{actor, send, user};
-use super::harness::{DEADLINE, Harness, ONE, node};
+use super::harness::{DEADLINE, Harness, ONE, eventually, node};
 
 /// This must work without an edge, because the edge that received the block may have crashed.
 #[tokio::test(start_paused = true)]
@@ -45,4 +46,40 @@ async fn a_block_reaches_the_direct_conversation_and_survives_a_takeover() {
     let other =
         edge.query(&bob, ann_stream, Query::Person { user: user("cem") }).await.unwrap_err();
     assert_eq!(other.code, ErrorCode::BadRequest, "the query must target the named user's stream");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_direct_conversation_is_placed_only_when_every_node_can_find_it() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
+    let older = harness.edge_with(&node("r1/edge/2"), Features::all_except(&Feature::ALL));
+    let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
+    let record = edge.world.direct_id(&ann.tenant, &ann.user, &bob.user).unwrap();
+    let placed = ConversationId { shard: harness.shard(1, 0), ..record };
+    let place = |shard| UserCommand::PlaceDirect { with: user("bob"), shard };
+    let _link = older.open(record.shard).await;
+    let refused = edge.request(&ann, record, place(Some(placed.shard))).await.unwrap_err();
+    assert_eq!(refused.code, ErrorCode::UnknownType);
+
+    older.mesh.shutdown(DEADLINE).await;
+    let mesh = harness.cores[&harness.owner(&record.shard).await].mesh.clone();
+    eventually("the upgrade", || mesh.node_without(Feature::DirectHomes).is_none().then_some(()))
+        .await;
+    let answer = |is_new| Ok(Answer::Direct { conversation: placed, is_new, blocks: Vec::new() });
+    assert_eq!(edge.request(&ann, record, place(Some(placed.shard))).await, answer(true));
+    let open = || UserCommand::OpenDirect { with: user("ann") };
+    edge.request(&bob, placed, open()).await.unwrap();
+    harness.kill(&harness.owner(&record.shard).await);
+    assert_eq!(edge.request(&bob, record, open()).await, answer(false));
+
+    // The user's stream follows the record, without an edge.
+    let stream = edge.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
+    let block = UserCommand::Block { user: user("bob"), active: true, since: None };
+    edge.request(&ann, stream, block).await.unwrap();
+    let (started_at, mut n) = (tokio::time::Instant::now(), 0);
+    while edge.request(&bob, placed, send(&format!("m-{n}"), "x")).await.is_ok() {
+        assert!(started_at.elapsed() < DEADLINE, "the direct conversation was not notified");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        n += 1;
+    }
 }

@@ -1,20 +1,19 @@
-//! Opening and creating conversations, viewing groups and changing their members.
+//! Creating and viewing groups, and changing their members.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json as JsonResponse;
 use axum::extract::State;
-use axum::response::{IntoResponse, Response};
 use conversation::rights::{archive, users_may};
 use http::StatusCode;
 use serde::Deserialize;
 use wire::client::event::GroupPayload;
-use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
+use wire::client::http::{ChangeMembers, CreateGroup};
 use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Administration, Answer, Query, Refusal, UserCommand};
 use wire::users_may::Ability;
-use wire::{ClientMsgId, ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
+use wire::{ClientMsgId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use super::group_ids::NewGroup;
 use super::{administration, directory, external_ids, successors};
@@ -38,93 +37,6 @@ pub(super) fn group_payload(
     match answer? {
         Answer::View { view, created } => Ok((shared.dispatcher.encoder.group(&view), created)),
         _ => Err(internal().into()),
-    }
-}
-
-/// `POST /v1/conversations`
-pub(crate) async fn open(
-    State(shared): State<Arc<Shared>>,
-    user: User,
-    Json(request): Json<OpenConversation>,
-) -> Result<Response, Refused> {
-    if request.kind != ConversationKind::Direct {
-        return Err(Refused::bad_request(
-            "kind must be direct; create groups with POST /v1/groups",
-        ));
-    }
-    let peer = user_id(&request.user_id)?;
-    if user.actor.is_app() || peer.has_app_prefix() {
-        return Err(Refused::bad_request("app: cannot be in a direct conversation"));
-    }
-    let id = shared.env.world.direct_id(&user.actor.tenant, &user.actor.user, &peer);
-    let id = id.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
-    let id = if request.encryption.is_some() { id.encrypted() } else { id };
-    // An existing conversation does not count against any limit.
-    match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
-        Err(refusal) if refusal.code == ErrorCode::NotFound => {}
-        existing => {
-            let existing = existing?;
-            // The other user may have opened it a moment ago.
-            own_membership::wait_for_inbox(
-                &shared.route,
-                &user.actor,
-                &existing,
-                Membership::Joined,
-            )
-            .await;
-            let (group, _) = group_payload(&shared, Ok(existing))?;
-            Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
-            return Ok(JsonResponse(group).into_response());
-        }
-    }
-    // The route checks this too, but the steps before it would reveal whether the user exists.
-    users_may::check(shared.env.world.users_may(&user.actor), Ability::CreateDirect)?;
-    check_encryption(&shared, &user.actor, id.kind, request.encryption)?;
-    shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
-    check_conversation_quota(&shared, &user.actor).await?;
-    // The direct conversation itself checks blocks.
-    known_users::check_known(&shared.route, &user.actor, &peer).await?;
-    if id.is_encrypted() && is_blocked(&shared, &user.actor, &peer).await? {
-        let detail = "the other user does not accept messages from you";
-        return Err(Refused::new(ErrorCode::Blocked, detail));
-    }
-    let open = UserCommand::OpenDirect { with: peer.clone() };
-    let answer =
-        own_membership::change(&shared.route, id, &user.actor, open, Membership::Joined).await;
-    let (group, created) = group_payload(&shared, answer)?;
-    Box::pin(copy_blocks(&shared, id, &user.actor, &peer)).await?;
-    let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, JsonResponse(group)).into_response())
-}
-
-/// Applies the two users' earlier blocks to their encrypted conversation, which ignores blocks until
-/// it exists. They get the lowest position, so that any later change overrides them.
-async fn copy_blocks(
-    shared: &Shared,
-    id: ConversationId,
-    actor: &Actor,
-    peer: &UserId,
-) -> Result<(), Refused> {
-    if !id.is_encrypted() {
-        return Ok(());
-    }
-    let other = Actor { tenant: actor.tenant.clone(), user: peer.clone(), device: None };
-    for (blocker, blocked) in [(actor, &other), (&other, actor)] {
-        if is_blocked(shared, blocked, &blocker.user).await? {
-            let (user, since) = (blocked.user.clone(), Some(Default::default()));
-            let block = UserCommand::Block { user, active: true, since };
-            shared.route.command(id, blocker.clone(), block).await?;
-        }
-    }
-    Ok(())
-}
-
-async fn is_blocked(shared: &Shared, actor: &Actor, by: &UserId) -> Result<bool, Refused> {
-    let (stream, user) = (super::people::user_stream_id(shared, actor, by)?, by.clone());
-    match shared.route.query(stream, Some(actor.clone()), Query::MayAdd { user }).await {
-        Ok(_) => Ok(false),
-        Err(refusal) if refusal.code == ErrorCode::Blocked => Ok(true),
-        Err(refusal) => Err(refusal.into()),
     }
 }
 

@@ -262,8 +262,12 @@ async fn set_blocked(
     if let Some(direct) = shared.env.world.direct_id(&actor.tenant, &actor.user, &user)
         && since.is_some()
     {
-        shared.route.command(direct, actor.clone(), command(since)).await?;
-        shared.route.command(direct.encrypted(), actor.clone(), command(since)).await?;
+        for record in [direct, direct.encrypted()] {
+            let answer = shared.route.command(record, actor.clone(), command(since)).await?;
+            if let Answer::Direct { conversation, .. } = answer {
+                shared.route.command(conversation, actor.clone(), command(since)).await?;
+            }
+        }
     }
     update_presence_privacy(shared, &actor, &*person(shared, &actor, actor.user.clone()).await?);
     Ok(StatusCode::NO_CONTENT)

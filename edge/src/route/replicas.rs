@@ -121,6 +121,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Reactors { .. }
         | Answer::Person(_)
         | Answer::Blocked { .. }
+        | Answer::Direct { .. }
         | Answer::Configured(_)
         | Answer::People { .. }
         | Answer::Split(_)

@@ -49,6 +49,8 @@ pub enum Mutant {
     SubscriptionLostOnResume,
     /// An edge does not subscribe to a moved conversation at its new home.
     MoveNotFollowed,
+    /// An edge creates a direct conversation without asking its pair record.
+    PairRecordSkipped,
     /// A new owner does not continue its predecessor's moves.
     MoveForgotten,
     /// The owner of a single-region shard does not wait for its projections to reach every region.
@@ -155,6 +157,7 @@ impl Mutant {
             Self::SubscriptionLost => Some("subscription-lost"),
             Self::SubscriptionLostOnResume => Some("subscription-lost-on-resume"),
             Self::MoveNotFollowed => Some("move-not-followed"),
+            Self::PairRecordSkipped => Some("pair-record-skipped"),
             Self::MoveForgotten => Some("move-forgotten"),
             Self::MoveSkipsReplication => Some("move-skips-replication"),
             Self::LeaseNotWaitedFor => Some("lease-not-waited-for"),

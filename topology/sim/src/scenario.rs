@@ -107,7 +107,8 @@ config::section! {
         /// Like `fork_scripts`, for freezes, send checks and external IDs. The world needs the
         /// tenant of the simulated backend.
         app_scripts: bool = default("false"),
-        /// Whether that backend creates groups by external ID, each from two regions at once.
+        /// Whether that backend creates groups by external ID, and its users open direct
+        /// conversations, each from two regions at once.
         external_ids: bool = default("false"),
         /// Fraction of messages that are sent again, unchanged, some time after their ack.
         resend: f64 = default("0.1") in 0..=1,

@@ -120,6 +120,10 @@ fn detect(mutant: Mutant) -> Option<String> {
                     |_: &str| Ok(World::parse(include_str!("../worlds/growing.toml")).unwrap());
                 Scenario::parse(include_str!("region-change.toml"), &world).unwrap()
             }
+            Mutant::PairRecordSkipped => {
+                let world = world_with_backend(include_str!("../worlds/explore.toml")).unwrap();
+                Scenario::parse(include_str!("openings.toml"), &|_| Ok(world.clone())).unwrap()
+            }
             Mutant::StalePresenceKept => {
                 let world = |_: &str| Ok(with_edges(&draw::small_world(), 2));
                 Scenario::parse(include_str!("two-edges.toml"), &world).unwrap()

@@ -242,6 +242,14 @@ fn external_ids_keep_their_groups_while_regions_are_added_and_removed() {
     assert!(outcome.held, "{:#?}", outcome.broken);
 }
 
+#[test]
+#[ignore = "soak: app"]
+fn concurrent_openings_agree_during_an_upgrade_and_the_loss_of_a_region() {
+    let world = |_: &str| Ok(world_with_backend(include_str!("../worlds/explore.toml")).unwrap());
+    let outcome = run_seed(&Scenario::parse(include_str!("openings.toml"), &world).unwrap(), 1);
+    assert!(outcome.held, "{:#?}", outcome.broken);
+}
+
 fn erasure_scenario() -> Scenario {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     Scenario::parse(include_str!("erasure.toml"), &world).unwrap()

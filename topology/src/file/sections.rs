@@ -67,7 +67,7 @@ section! {
         /// Whether edges outside the zone may relay its traffic: "allow" or "deny".
         transit: Transit = default(r#""allow""#),
         /// Number of shards per home region and durability class. The first value permanently limits
-        /// the throughput of direct conversations.
+        /// the throughput of inboxes and tables.
         shards: u16 = default("4") in 1..=1024,
         /// How the owner of a multi-region shard confirms its ownership. "votes" commits in one
         /// round trip between regions and has the fastest takeover. "read" takes two round trips
@@ -93,7 +93,7 @@ section! {
         /// Whether the log, row values and files are encrypted at rest: "on" or "off". It cannot
         /// be changed once the zone has been started.
         encryption: Switch = default(r#""off""#),
-        /// The value of `regions` when the zone first stored data. Direct conversations and user
+        /// The value of `regions` when the zone first stored data. Tables and user
         /// streams are permanently distributed over these regions. Defaults to `regions`, so set it
         /// before you add a region.
         founding_regions: Option<Vec<Text>> = optional(r#"["eu-west"]"#),
@@ -110,8 +110,8 @@ section! {
         name: Option<Text> = required(r#""demo""#),
         /// Zone that stores the tenant's data.
         zone: Option<Text> = required(r#""global""#),
-        /// Default durability class of new groups: "region" or "multi-region". Existing groups keep
-        /// theirs. Direct conversations, inboxes and settings have the zone's strongest class.
+        /// Default durability class of new conversations: "region" or "multi-region". Existing ones keep
+        /// theirs. Inboxes and settings have the zone's strongest class.
         durability: Option<Located<Durability>> = required(r#""multi-region""#),
         /// Home region of new groups. Defaults to the region of the user who creates the group.
         home: Option<Text> = optional(r#""eu-west""#),

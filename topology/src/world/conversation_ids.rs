@@ -44,11 +44,33 @@ impl World {
         Some(id.with_external_marker(false))
     }
 
-    /// Returns the ID of the direct conversation between two users, which is the same in every
-    /// region and for either order of the users. Returns `None` if the tenant is unknown.
+    /// Returns the ID of two users' pair record, which is the same in every region and for either
+    /// order of the users. The record is their direct conversation, or names it. Returns `None` if
+    /// the tenant is unknown.
     #[must_use]
     pub fn direct_id(&self, tenant: &TenantId, a: &UserId, b: &UserId) -> Option<ConversationId> {
         self.derived(ConversationKind::Direct, tenant, ConversationId::direct_key(tenant, a, b))
+    }
+
+    /// Returns the pair record of an unencrypted direct conversation.
+    #[must_use]
+    pub fn pair_record_of(&self, tenant: &TenantId, id: ConversationId) -> Option<ConversationId> {
+        let is_plain_direct = id.kind == ConversationKind::Direct && !id.is_encrypted();
+        self.derived(id.kind, tenant, id.unique).filter(|_| is_plain_direct)
+    }
+
+    /// Returns the shard of a direct conversation that is first opened in `origin`: the one that a
+    /// group would get with the tenant's defaults.
+    #[must_use]
+    pub fn new_direct_shard(
+        &self,
+        tenant: &TenantId,
+        origin: RegionId,
+        record: ConversationId,
+    ) -> Option<ShardId> {
+        let (home, durability) =
+            (self.default_home(tenant, origin)?, self.tenancy(tenant)?.durability);
+        Some(self.new_group_id(tenant, home, durability, record.unique)?.shard)
     }
 
     /// Returns the ID of a user's stream, or `None` if the tenant is unknown.

@@ -99,6 +99,11 @@ impl Person {
         self.since
     }
 
+    /// Returns the active and the lifted blocks.
+    pub(crate) fn all_blocks(&self) -> impl Iterator<Item = (&UserId, &Block)> {
+        self.blocks.iter()
+    }
+
     pub(crate) fn block_of(&self, user: &UserId) -> Option<Block> {
         self.blocks.get(user).copied()
     }

@@ -129,6 +129,7 @@ impl Command {
             Self::User(
                 UserCommand::CreateGroup { .. }
                 | UserCommand::OpenDirect { .. }
+                | UserCommand::PlaceDirect { .. }
                 | UserCommand::ChangeMembers { .. }
                 | UserCommand::Register
                 | UserCommand::SignIn

@@ -1,6 +1,7 @@
 //! Golden encodings and version compatibility of every stored or transmitted type.
 
 mod deletion;
+mod direct;
 mod directory;
 mod golden;
 mod growth;

@@ -35,17 +35,20 @@ const UPGRADE_RETRY_MS: u64 = 1_000;
 pub enum Feature {
     /// Enables nothing. Tests withhold it to exercise the negotiation.
     Test,
+    /// Places a new direct conversation in the shard that a group would get.
+    DirectHomes,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 1] = [Self::Test];
+    pub const ALL: [Self; 2] = [Self::Test, Self::DirectHomes];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
     #[must_use]
     pub fn number(self) -> u16 {
         match self {
             Self::Test => 1,
+            Self::DirectHomes => 2,
         }
     }
 
@@ -54,6 +57,7 @@ impl Feature {
     pub fn name(self) -> &'static str {
         match self {
             Self::Test => "test",
+            Self::DirectHomes => "direct-homes",
         }
     }
 }

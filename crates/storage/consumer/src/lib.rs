@@ -184,6 +184,9 @@ impl ConsumerContext {
             match self.request_in(shard, conversation, actor, command).await {
                 Some(Response::Moved(home)) => shard = home.shard,
                 Some(Response::Answered(Ok(Answer::Split(child)))) => conversation = child,
+                Some(Response::Answered(Ok(Answer::Direct { conversation: placed, .. }))) => {
+                    (conversation, shard) = (placed, placed.shard);
+                }
                 Some(Response::Answered(Err(refusal))) if refusal.code.is_retryable() => {
                     tokio::time::sleep(REJECTED_BACKOFF).await;
                 }

@@ -1,4 +1,5 @@
-//! Creates groups by external ID throughout the load, and requests them all again after it.
+//! Creates groups by external ID and opens direct conversations throughout the load, and requests
+//! them all again after it. Both reserve their ID first.
 
 use std::time::Duration;
 
@@ -18,6 +19,35 @@ const INTERVAL: Duration = Duration::from_secs(3);
 /// Describes the violation.
 pub async fn run(near: &Workload, far: &Workload) -> anyhow::Result<()> {
     near.wait_for(Phase::Load).await;
+    try_join(create_groups(near, far), open_directs(near, far)).await.map(drop)
+}
+
+async fn open_directs(near: &Workload, far: &Workload) -> anyhow::Result<()> {
+    let mut ids = Vec::new();
+    while *near.phase.borrow() == Phase::Load {
+        let n = ids.len();
+        let (id, other) = try_join(open(near, n, ["a", "b"]), open(far, n, ["b", "a"])).await?;
+        ensure!(id == other, "pair {n} has the direct conversations {id} and {other}");
+        ids.push(id);
+        sleep(INTERVAL / 3).await;
+    }
+    let found = try_join_all((0..ids.len()).map(|n| open(far, n, ["a", "b"]))).await?;
+    ensure!(found == ids, "the direct conversations {ids:?} have become {found:?}");
+    Ok(())
+}
+
+/// Returns the ID of the direct conversation that the first user of pair `n` opens.
+async fn open(workload: &Workload, n: usize, users: [&str; 2]) -> anyhow::Result<Value> {
+    let [user, with] = users.map(|name| format!("pair-{n}-{name}"));
+    let (tenant, user) = (&workload.backend()?.tenant, UserId::new(user)?);
+    let request = json!({"kind": "direct", "user_id": with});
+    let (status, mut direct) =
+        workload.request((tenant, &user, &[]), "POST", "/v1/conversations", request).await;
+    ensure!(status < 300, "cannot open the conversation of pair {n}: {direct}");
+    Ok(direct["conversation_id"].take())
+}
+
+async fn create_groups(near: &Workload, far: &Workload) -> anyhow::Result<()> {
     let mut ids = Vec::new();
     while *near.phase.borrow() == Phase::Load {
         let n = ids.len();

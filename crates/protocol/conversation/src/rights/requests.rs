@@ -33,7 +33,7 @@ impl Action {
                 Self::ManageApp
             }
             UserCommand::CreateGroup { .. } => Self::CreateGroup,
-            UserCommand::OpenDirect { .. } => Self::OpenDirect,
+            UserCommand::OpenDirect { .. } | UserCommand::PlaceDirect { .. } => Self::OpenDirect,
             UserCommand::Send(_) | UserCommand::Stream { .. } => Self::Post,
             UserCommand::Amend { amendment, .. } => match amendment {
                 Amendment::Edit(_) => Self::Edit,

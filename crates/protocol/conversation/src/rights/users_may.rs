@@ -36,6 +36,7 @@ pub fn check_command(
     let opens = |settings: &[Setting]| settings.contains(&Setting::JoinPolicy(JoinPolicy::Open));
     match command {
         UserCommand::OpenDirect { .. } => check(listed, Ability::CreateDirect),
+        UserCommand::PlaceDirect { shard, .. } => check_if(shard.is_some(), Ability::CreateDirect),
         UserCommand::CreateGroup { name, members, settings } => {
             // The edge checks that an archive is encrypted when it chooses the id.
             check_if(!is_archive(name, members.len(), settings), Ability::CreateGroup)?;

@@ -63,6 +63,7 @@ impl Conversation {
             },
             UserCommand::CreateGroup { .. }
             | UserCommand::OpenDirect { .. }
+            | UserCommand::PlaceDirect { .. }
             | UserCommand::ChangeMembers { .. }
             | UserCommand::Register
             | UserCommand::SignIn

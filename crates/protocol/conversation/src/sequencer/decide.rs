@@ -140,6 +140,9 @@ impl Conversation {
                 self.decide_group(context, actor, name, members, settings)
             }
             UserCommand::OpenDirect { with } => self.decide_direct(context, actor, with),
+            UserCommand::PlaceDirect { with, shard } => {
+                self.place_direct(context, actor, &with, shard)
+            }
             UserCommand::ChangeMembers { add, remove, roles, barred } => self.decide_members(
                 context,
                 caller,
@@ -408,40 +411,6 @@ impl Conversation {
         let configured = self.initial_settings(actor, settings)?;
         changes.extend(configured.map(|event| self.new_change(context, 1, event)));
         Ok(Decision::Commit(changes))
-    }
-
-    fn decide_direct(
-        &self,
-        context: DecisionContext<'_>,
-        actor: &Actor,
-        with: UserId,
-    ) -> Result<Decision, Refusal> {
-        if with == actor.user {
-            return Err(Refusal::new(
-                ErrorCode::BadRequest,
-                "a direct conversation must be with another user",
-            ));
-        }
-        check_not_reserved(std::slice::from_ref(&with))?;
-        rights::check_not_app(&actor.user)?;
-        if !self.id.is_direct_of(&actor.tenant, &actor.user, &with) {
-            return Err(Refusal::new(
-                ErrorCode::BadRequest,
-                "not the id of this direct conversation",
-            ));
-        }
-        if self.facts.is_some() {
-            return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
-        }
-        self.counterpart_of(&actor.user).check()?;
-        let role = Created::creator_role(ConversationKind::Direct);
-        let mut members = vec![(actor.user.clone(), role), (with, role)];
-        members.sort_unstable();
-        let by = actor.user.clone();
-        Ok(self.commit(
-            context,
-            Event::Created(Created { tenant: actor.tenant.clone(), name: None, by, members }),
-        ))
     }
 
     fn decide_activity(

@@ -1,10 +1,10 @@
 //! The kinds of response to a command.
 
-use wire::ConversationId;
 use wire::change::{
     Change, Event, Home, Invite, MembersChanged, StreamPosition, TableEvent, UserEvent,
 };
 use wire::command::Ack;
+use wire::{ConversationId, ConversationKind};
 
 /// The kind of response to a command. [`answer`](super::Conversation::answer) builds the response
 /// from the state at the time of that call.
@@ -22,6 +22,8 @@ pub enum Outcome {
     Person,
     /// Response to blocking or unblocking a user.
     Blocked(Option<StreamPosition>),
+    /// Response to the placement of a direct conversation, and to any command that belongs there.
+    Direct { is_new: bool },
     /// Response to a change of a user's settings for a conversation.
     Configured(ConversationId),
     /// Response to a write that belongs to this child of a table or a directory.
@@ -57,6 +59,11 @@ impl Outcome {
             },
             Event::Table(TableEvent::Split(split)) => {
                 Self::Split(change.conversation.with_part(split.next))
+            }
+            Event::Table(TableEvent::Stored(_))
+                if change.conversation.kind == ConversationKind::Direct =>
+            {
+                Self::Direct { is_new: true }
             }
             Event::MovedOut(out) => Self::Moving(out.to),
             Event::MovedIn(_) => Self::TransferAccepted,

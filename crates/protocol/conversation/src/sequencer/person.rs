@@ -75,6 +75,15 @@ impl Conversation {
             && self.members.keys().any(|user| self.is_blocked(user))
     }
 
+    /// Returns whether this direct conversation must record the note of a block.
+    pub(super) fn takes_block(&self, blocked: &Blocked) -> bool {
+        self.person.block_of(&blocked.user).is_none_or(|known| known.since < blocked.since)
+            // A late note must not write the id of an erased user again.
+            && self.counterpart_of(&blocked.by) != Counterpart::Erased
+            // An encrypted conversation receives earlier blocks from the edge that opens it.
+            && (self.facts.is_some() || !self.id.is_encrypted())
+    }
+
     pub(super) fn check_own_stream(&self, actor: &Actor) -> Result<(), Refusal> {
         if self.id.kind != ConversationKind::User {
             return Err(Refusal::new(ErrorCode::BadRequest, "not a user's own stream"));
@@ -176,14 +185,12 @@ impl Conversation {
                 let message = "not the direct conversation of these users";
                 return Err(Refusal::new(ErrorCode::BadRequest, message));
             }
-            // A late note must not write the id of an erased user again.
-            let is_complete = self.counterpart_of(&by) != Counterpart::Erased
-                // An encrypted conversation receives earlier blocks from the edge that opens it.
-                && (self.facts.is_some() || !self.id.is_encrypted());
-            return Ok(match since.filter(|since| known_since < Some(*since) && is_complete) {
-                Some(since) => {
-                    self.commit(context, Event::Blocked(Blocked { by, user, active, since }))
-                }
+            if self.placed_direct().is_some() {
+                return Ok(Decision::AlreadyApplied(Outcome::Direct { is_new: false }));
+            }
+            let blocked = since.map(|since| Blocked { by, user, active, since });
+            return Ok(match blocked.filter(|blocked| self.takes_block(blocked)) {
+                Some(blocked) => self.commit(context, Event::Blocked(blocked)),
                 None => Decision::AlreadyApplied(Outcome::Blocked(known_since)),
             });
         }

@@ -180,8 +180,11 @@ impl Conversation {
             Event::Expired(expired) => self.expiry(expired.clone())?,
             // The move happened on the lost branch. On this branch the conversation has not moved.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,
-            // Only groups and channels can be in a shard that forks.
-            Event::User(_) | Event::Table(_) | Event::Blocked(_) => return None,
+            Event::Blocked(blocked) => {
+                self.takes_block(blocked).then(|| Event::Blocked(blocked.clone()))?
+            }
+            // User streams, tables and pair records are never in a shard that forks.
+            Event::User(_) | Event::Table(_) => return None,
             // Only a newer node knows how to recover this event.
             Event::Unknown(_) => return None,
         })

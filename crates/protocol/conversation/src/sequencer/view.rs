@@ -105,6 +105,7 @@ impl Conversation {
             Outcome::Invited { expires_at_ms } => Answer::Invited { expires_at_ms },
             Outcome::Person => Answer::Person(Box::new(self.person_view(true))),
             Outcome::Blocked(since) => Answer::Blocked { since },
+            Outcome::Direct { is_new } => self.direct_answer(is_new),
             Outcome::Configured(conversation) => {
                 Answer::Configured(self.inbox.settings(&conversation))
             }

@@ -432,6 +432,17 @@ pub enum Answer {
         /// Position of the change in the user stream. `None` if the state has never changed.
         since: Option<StreamPosition>,
     },
+    /// Response to [`UserCommand::PlaceDirect`](super::UserCommand::PlaceDirect). As the response to
+    /// an opening or a block, it means that the sender must repeat the command at `conversation`.
+    Direct {
+        /// The direct conversation of the two users.
+        conversation: ConversationId,
+        /// Whether it is known not to have been created.
+        is_new: bool,
+        /// The blocks from before the reservation, which must be copied before it is created: the
+        /// blocked user, whether the block is active, and its position.
+        blocks: Vec<(UserId, bool, StreamPosition)>,
+    },
     /// Response to [`UserCommand::Configure`](super::UserCommand::Configure): the complete new
     /// settings.
     Configured(ConversationSettings),
@@ -522,6 +533,7 @@ kinds! {
     121 => Blocked { since },
     122 => Configured(settings),
     123 => People { matches, is_split },
+    124 => Direct { conversation, is_new, blocks },
     140 => Successors(users),
     180 => Threads { threads, next },
     181 => ThreadStates(states),

@@ -4,7 +4,7 @@ use smol_str::SmolStr;
 
 use crate::change::{Reactors, RestrictionKind, Role, Setting, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
-use crate::ids::{ClientMsgId, ConversationId, InviteKey, UserId};
+use crate::ids::{ClientMsgId, ConversationId, InviteKey, ShardId, UserId};
 use crate::message::Draft;
 use crate::person::{ConversationSettingsChange, ProfileChange};
 use crate::signal::TypingDraft;
@@ -25,6 +25,14 @@ pub enum UserCommand {
     OpenDirect {
         /// The other user.
         with: UserId,
+    },
+    /// Finds the direct conversation with a user, or reserves a shard for it. Sent to the id that is
+    /// derived from the two users, which responds with [`Answer::Direct`](super::Answer::Direct).
+    PlaceDirect {
+        /// The other user.
+        with: UserId,
+        /// The shard for a new conversation. With `None` nothing is written.
+        shard: Option<ShardId>,
     },
     /// Sends a message.
     Send(Draft),
@@ -214,6 +222,7 @@ impl UserCommand {
                 pack(1, &(name, members, settings), out)
             }
             Self::OpenDirect { with } => pack(2, with, out),
+            Self::PlaceDirect { with, shard } => pack(8, &(with, shard), out),
             Self::Send(draft) => pack_record(3, draft, out),
             Self::ChangeMembers { add, remove, roles, barred } => {
                 pack(4, &(add, remove, roles, barred), out)
@@ -258,6 +267,10 @@ impl UserCommand {
                 Self::CreateGroup { name, members, settings }
             }
             2 => Self::OpenDirect { with: fields.fields()? },
+            8 => {
+                let (with, shard) = fields.fields()?;
+                Self::PlaceDirect { with, shard }
+            }
             3 => Self::Send(fields.record()?),
             4 => {
                 let (add, remove, roles) = fields.fields()?;

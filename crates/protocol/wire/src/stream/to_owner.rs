@@ -2,7 +2,7 @@
 
 use super::{UNSUPPORTED, frame};
 use crate::codec::{Unknown, kinds};
-use crate::command::{Actor, Command, Query};
+use crate::command::{Actor, Command, Query, UserCommand};
 use crate::ids::{ConversationId, Epoch, UserId};
 use crate::signal::Signal;
 use crate::trace::TraceContext;
@@ -101,6 +101,11 @@ impl ToOwner {
     /// Returns the feature that the owner must support.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
+        if let Self::Command { command: Command::User(command), .. } = self
+            && matches!(command, UserCommand::PlaceDirect { shard: Some(_), .. })
+        {
+            return Some(Feature::DirectHomes);
+        }
         let Self::Query { query: Query::Unknown(query), .. } = self else { return None };
         (query.kind == TEST_QUERY_KIND).then_some(Feature::Test)
     }

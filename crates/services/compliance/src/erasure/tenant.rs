@@ -169,6 +169,9 @@ async fn is_tenant_data(
         return Ok(owner == tenant);
     }
     if let Some(row) = rows.entries.first() {
+        if id.kind == ConversationKind::Direct {
+            return Ok(row.stored.tenant == *tenant);
+        }
         let table = row.stored.table.as_str();
         return Ok(context.world.table_id(tenant, table) == Some(id.root()) && !is_evidence(table));
     }
@@ -184,8 +187,7 @@ async fn is_tenant_data(
         let changes = context.store.changes(id, after_ver, CHANGES_PER_READ).await?;
         for change in &changes {
             if let Event::Blocked(block) = &change.event {
-                let plain = context.world.direct_id(tenant, &block.by, &block.user);
-                return Ok(plain.is_some_and(|plain| [plain, plain.encrypted()].contains(&id)));
+                return Ok(id.is_direct_of(tenant, &block.by, &block.user));
             }
         }
         let Some(last) = changes.last() else { return Ok(false) };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conversation::sequencer::placed_direct;
 use futures_util::future::join_all;
 use service::succession::Succession;
 use service::unexpected_answer;
@@ -73,8 +74,8 @@ impl Walk<'_> {
         Ok(None)
     }
 
-    /// Returns the parts of the directory that may list a user, and the direct conversations that
-    /// have recorded their blocks.
+    /// Returns the parts of the directory that may list a user, and the pair records and direct
+    /// conversations that may have recorded a block by or of them.
     pub(super) async fn side_effects(
         self,
         stream: ConversationId,
@@ -94,9 +95,16 @@ impl Walk<'_> {
                 }
             }
         }
-        let listings = self.directory_parts(user).await?;
-        let directs = blocked.iter().filter_map(|other| world.direct_id(self.tenant, user, other));
-        Ok(directs.chain(listings).collect())
+        let mut places = BTreeSet::from_iter(self.directory_parts(user).await?);
+        for record in blocked.iter().filter_map(|other| world.direct_id(self.tenant, user, other)) {
+            // An opening may have been interrupted after it had placed the conversation.
+            let entries = store.conversation(record).await?.unwrap_or_default().entries;
+            places.extend(entries.iter().filter_map(|row| placed_direct(&row.stored)));
+            places.insert(record);
+        }
+        let chats = self.chats(stream).await?;
+        places.extend(chats.into_iter().filter_map(|id| world.pair_record_of(self.tenant, id)));
+        Ok(places)
     }
 
     async fn directory_parts(self, user: &UserId) -> Result<Vec<ConversationId>, Refusal> {

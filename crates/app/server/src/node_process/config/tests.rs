@@ -79,7 +79,10 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
             "[mesh]\nbind = \"everywhere\"",
             "line 6: invalid value for \"bind\": invalid socket address",
         ),
-        ("[mesh]\nwithhold_features = [\"wings\"]", "unknown variant `wings`, expected `test`"),
+        (
+            "[mesh]\nwithhold_features = [\"wings\"]",
+            "unknown variant `wings`, expected `test` or `direct-homes`",
+        ),
         ("[log]\nformat = \"xml\"", "expected `text` or `json`"),
         ("[shutdown]\ndrain_timeout_s = -1", "\"drain_timeout_s\""),
         ("[admn]\nbind = \"127.0.0.1:1\"", "did you mean \"admin\"?"),

@@ -312,3 +312,67 @@ fn consent_survives_a_restated_membership_but_not_a_new_one_after_a_fork() {
         assert_eq!(stream.inbox().has_consent(&conversation), has_consent);
     }
 }
+
+fn place(with: &str, n: Option<u16>) -> UserCommand {
+    let shard = n.map(|n| wire::ShardId { n, ..direct().id().shard });
+    UserCommand::PlaceDirect { with: user(with), shard }
+}
+
+/// Returns the number of the shard that a response names, and whether the conversation is new.
+fn placed(record: &Conversation, decision: &Decision) -> (u16, bool) {
+    let outcome = match decision {
+        Decision::Commit(changes) => Outcome::from_change(&changes[0]),
+        Decision::AlreadyApplied(outcome) => outcome.clone(),
+        other => panic!("{other:?}"),
+    };
+    match record.answer(outcome, wire::RegionId(1), None) {
+        wire::command::Answer::Direct { conversation, is_new, .. } => {
+            (conversation.shard.n, is_new)
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn the_first_placement_of_a_direct_conversation_redirects_every_later_command() {
+    let mut record = direct();
+    let first = run(&mut record, "ann", place("bob", Some(70)));
+    assert_eq!(placed(&record, &first), (70, true));
+    let mut next = after_takeover(record.id(), vec![first]);
+    for record in [&mut record, &mut next] {
+        let open = UserCommand::OpenDirect { with: user("ann") };
+        let decisions = [
+            run(record, "bob", place("ann", Some(71))),
+            run(record, "bob", place("ann", None)),
+            run(record, "bob", open),
+            run(record, "bob", note("ann", true, 1, 5)),
+        ];
+        assert!(decisions.iter().all(|decision| placed(record, decision) == (70, false)));
+        assert_eq!(record.head_ver(), 1);
+    }
+}
+
+#[test]
+fn neither_a_blocked_user_nor_a_late_opener_places_a_direct_conversation() {
+    let mut record = direct();
+    let own = record.id().shard.n;
+    run(&mut record, "ann", note("bob", true, 1, 5));
+    let blocked = run(&mut record, "bob", place("ann", Some(70)));
+    assert_eq!(placed(&record, &blocked), (own, true));
+    run(&mut record, "ann", UserCommand::OpenDirect { with: user("bob") });
+    let late = run(&mut record, "ann", place("bob", Some(70)));
+    assert_eq!(placed(&record, &late), (own, false));
+}
+
+#[test]
+fn a_stranded_block_is_recovered_unless_it_was_lifted_since() {
+    let mut lost = direct();
+    let Decision::Commit(stranded) = run(&mut lost, "ann", note("bob", true, 1, 5)) else {
+        panic!("the block was not committed");
+    };
+    let mut successor = direct();
+    let recover = |into: &Conversation| into.recover(context(NOW, 2), &stranded[0], None, 1);
+    assert_eq!(recover(&successor).map(|change| change.event).as_ref(), Some(&stranded[0].event));
+    run(&mut successor, "ann", note("bob", false, 1, 6));
+    assert_eq!(recover(&successor), None);
+}
