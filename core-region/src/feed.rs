@@ -7,6 +7,7 @@
 //!
 //! Edges in other regions watch through a [`relay`] in their own region.
 
+mod openings;
 pub(crate) mod relay;
 pub(crate) mod replay;
 
@@ -21,6 +22,7 @@ use wire::stream::FromOwner;
 use wire::trace::TraceContext;
 use wire::{ConversationId, ConversationKind, RegionId};
 
+use self::openings::Openings;
 use crate::outbox::Outbox;
 
 /// The watches of one shard during one term.
@@ -28,6 +30,7 @@ pub(crate) struct Feed {
     region: RegionId,
     streams: HashMap<u64, Stream>,
     watches: HashMap<ConversationId, Vec<Watch>>,
+    openings: Openings,
     buffered_max: usize,
     last_generation: u64,
     delivered: metrics::Counter,
@@ -81,6 +84,7 @@ impl Feed {
             region,
             streams: HashMap::new(),
             watches: HashMap::new(),
+            openings: Openings::default(),
             buffered_max,
             last_generation: 0,
             delivered: metrics::counter!("hearth_feed_deliveries_total"),
@@ -133,6 +137,26 @@ impl Feed {
         Some(self.last_generation)
     }
 
+    /// Starts a watch of a new conversation, and replays its changes after `after_ver` from memory.
+    /// Returns false without any effect if some of them are not there.
+    pub(crate) fn watch_opening(
+        &mut self,
+        outbox: &Arc<Outbox>,
+        conversation: ConversationId,
+        after_ver: u64,
+        head_ver: u64,
+    ) -> bool {
+        let Some(missed) = self.openings.get(conversation, after_ver, head_ver) else {
+            return false;
+        };
+        if self.watch(outbox, conversation, head_ver, false).is_some()
+            && !missed.iter().all(|encoded| outbox.deliver(encoded))
+        {
+            self.drop_lagged(outbox, conversation);
+        }
+        true
+    }
+
     /// Ends a watch.
     pub(crate) fn unwatch(&mut self, outbox: &Outbox, conversation: &ConversationId) {
         if let Some(stream) = self.streams.get_mut(&outbox.id())
@@ -150,6 +174,7 @@ impl Feed {
         view: &Option<Box<View>>,
         trace: Option<TraceContext>,
     ) {
+        self.openings.record(change, view);
         let conversation = change.conversation;
         let Some(watches) = self.watches.get_mut(&conversation) else { return };
         let encoded = Delivery::encode(change, view, trace);

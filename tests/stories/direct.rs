@@ -105,3 +105,22 @@ async fn a_new_direct_conversation_is_placed_like_a_group_and_keeps_its_blocks()
         assert_eq!((again.status, text(&again.body["conversation_id"])), (200, id));
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_first_contact_between_distant_regions_arrives_once_and_is_in_the_inbox_at_once() {
+    let mesh = Mesh::up_with(&["--wan", "--no-services"]);
+    let ann = User::new(&mesh, "us-east", "demo", "ann");
+    for region in ["us-east", "ap-south"] {
+        let other = User::new(&mesh, region, "demo", region);
+        let mut socket = other.connect().await;
+        let id = ann.direct(region).await;
+        let (inbox, _) = tokio::join!(ann.get("/v1/inbox"), ann.send(&id, "first"));
+        assert!(inbox.to_string().contains(&id), "{inbox}");
+        other.until_joined(&id).await;
+        ann.send(&id, "second").await;
+        for expected in ["conversation.joined", "message.new", "message.new"] {
+            let event = socket.next_where("an event", |it| it["conversation_id"] == id).await;
+            assert_eq!(event["type"], expected);
+        }
+    }
+}

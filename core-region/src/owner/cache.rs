@@ -2,7 +2,10 @@
 //! from the projections on first use, and can be evicted once it is fully projected.
 //!
 //! The ID of a nonexistent conversation does not count toward the limits, and is removed as soon as
-//! its requests have been served. Requests for guessed IDs therefore cannot evict anything.
+//! its requests have been served. Requests for guessed IDs therefore cannot evict anything. Only
+//! the last few direct conversations stay, because a creation usually follows.
+
+use std::collections::VecDeque;
 
 use conversation::request_queue::RequestQueue;
 use lru::LruCache;
@@ -17,6 +20,8 @@ use super::relocation::PendingOffer;
 /// Maximum number of busy entries that one eviction pass skips. If that many are in use, the cache
 /// exceeds its limits instead.
 const CANDIDATES_MAX: usize = 8;
+/// Maximum number of nonexistent conversations that are kept for their creation.
+const UNCREATED_MAX: usize = 64;
 
 /// The cached state and the request queue of one conversation.
 pub(super) struct CacheSlot {
@@ -70,6 +75,8 @@ pub(super) struct ConversationCache {
     bytes: usize,
     /// The number of slots whose conversation exists.
     existing: usize,
+    /// The conversations that were last kept for their creation, oldest first.
+    uncreated: VecDeque<ConversationId>,
     last_incarnation: u32,
 }
 
@@ -82,6 +89,7 @@ impl ConversationCache {
             bytes_max,
             bytes: 0,
             existing: 0,
+            uncreated: VecDeque::new(),
             last_incarnation: 0,
         }
     }
@@ -148,6 +156,19 @@ impl ConversationCache {
     pub(super) fn remove_if_nonexistent(&mut self, id: &ConversationId) {
         if self.slots.peek(id).is_some_and(|slot| slot.is_idle() && slot.estimated_bytes() == 0) {
             self.pop(id);
+        }
+    }
+
+    /// Like [`Self::remove_if_nonexistent`], but only after [`UNCREATED_MAX`] others have been kept.
+    pub(super) fn keep_for_creation(&mut self, id: ConversationId) {
+        let is_uncreated = self.slots.peek(&id).is_some_and(|slot| slot.estimated_bytes() == 0);
+        if is_uncreated && !self.uncreated.contains(&id) {
+            self.uncreated.push_back(id);
+        }
+        if self.uncreated.len() > UNCREATED_MAX
+            && let Some(oldest) = self.uncreated.pop_front()
+        {
+            self.remove_if_nonexistent(&oldest);
         }
     }
 

@@ -135,7 +135,11 @@ impl Requests {
         if is_rescheduled {
             self.run_queue(id).push_back(id);
         }
-        self.cache.remove_if_nonexistent(&id);
+        if id.kind == ConversationKind::Direct && id.shard == dispatch.decider.shard {
+            self.cache.keep_for_creation(id);
+        } else {
+            self.cache.remove_if_nonexistent(&id);
+        }
     }
 
     /// Handles a completed store read.

@@ -76,6 +76,11 @@ impl Watches {
         match after {
             None if feed.is_watching(&outbox, &conversation) => {}
             Some(after) if after.ver < head_ver || after.may_be_lost(entry.committed_epoch) => {
+                if !after.may_be_lost(entry.committed_epoch)
+                    && feed.watch_opening(&outbox, conversation, after.ver, head_ver)
+                {
+                    return;
+                }
                 let watch = feed.watch(&outbox, conversation, head_ver, true);
                 let Some(generation) = watch else { return };
                 // After a fork, the start of the replay is not known until the changes are read.

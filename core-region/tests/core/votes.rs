@@ -3,6 +3,7 @@
 
 mod cold;
 mod early_reads;
+mod first_contact;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
