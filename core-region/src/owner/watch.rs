@@ -34,6 +34,7 @@ pub(super) fn reply_watching(entry: &Entry, to: ReplyTo, users: &[UserId], resto
         head_ts_ms: Some(entry.conversation.last_ts_ms()),
         joined_seqs,
         receipt_age_ms: entry.receipt_times.age_ms(),
+        head_age_ms: u64::try_from(entry.committed_at.elapsed().as_millis()).unwrap_or(0),
         visibility: entry.conversation.history_visibility(),
         restore,
     }));
@@ -75,6 +76,11 @@ impl Watches {
         match after {
             None if feed.is_watching(&outbox, &conversation) => {}
             Some(after) if after.ver < head_ver || after.may_be_lost(entry.committed_epoch) => {
+                if !after.may_be_lost(entry.committed_epoch)
+                    && feed.watch_opening(&outbox, conversation, after.ver, head_ver)
+                {
+                    return;
+                }
                 let watch = feed.watch(&outbox, conversation, head_ver, true);
                 let Some(generation) = watch else { return };
                 // After a fork, the start of the replay is not known until the changes are read.

@@ -1,19 +1,21 @@
 //! Connects the per-shard [`Interest`] to the route below and to the sessions above.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
 use conversation::delivery::StartAt;
 use shard_client::OwnerView;
+use tasks::clock::unix_ms;
 use telemetry::trace::{Kind, Span};
 use tokio::sync::watch;
-use wire::command::{Answer, Delivery, Query, Refusal};
+use wire::command::{Actor, Answer, Delivery, Query, Refusal};
 use wire::signal::SignalDelivery;
 use wire::{ConversationId, UserId};
 
 use super::Interest;
-use super::effects::{Backfill, Effects, Hole};
+use super::effects::{Backfill, Effects, Hole, Membership};
 use super::encoder::EventEncoder;
-use super::own_writes::OwnWrites;
+use super::own_writes::{OwnWrites, Write};
 use super::recipient::AttachGuard;
 use crate::admission::shedding::Shedding;
 use crate::auth::erased::ErasedUsers;
@@ -106,6 +108,24 @@ impl Dispatcher {
         self.apply(effects);
     }
 
+    /// Acts on the creation of a user's conversation before their stream reports it: attaches their
+    /// sessions at this edge, and makes their inbox reads here wait for it.
+    pub(crate) fn anticipate_join(self: &Arc<Self>, member: &Actor, conversation: ConversationId) {
+        self.own_writes.record(member, conversation, Write::Sent { seq: 0, ts_ms: unix_ms() });
+        let Some(stream) = self.route.env.world.user_stream_id(&member.tenant, &member.user) else {
+            return;
+        };
+        let sessions: Vec<_> = self.route.interest(&stream, |interest| {
+            let live =
+                interest.conversations.get(&stream).into_iter().flat_map(|it| it.watched.live());
+            live.map(|recipient| recipient.session.clone()).collect()
+        });
+        // A cursor can only name the conversations that the stream lists.
+        for session in sessions.iter().filter(|it| !it.has_cursor.load(Ordering::Relaxed)) {
+            self.attach(session, conversation, StartAt::After(0), None);
+        }
+    }
+
     /// Queries the changes that the feed has skipped.
     fn fill_hole(self: &Arc<Self>, hole: Hole) {
         let query = Query::Changes { after_ver: hole.after_ver, limit: HOLE_CHANGES };
@@ -162,7 +182,7 @@ impl Feed for Dispatcher {
     fn apply(self: &Arc<Self>, effects: Effects) {
         let Effects {
             backfills,
-            joins,
+            memberships,
             holes,
             direct_peers,
             settings,
@@ -191,7 +211,15 @@ impl Feed for Dispatcher {
         for (session, user) in direct_peers {
             self.notify(|observer| observer.on_direct_peer(&session, user));
         }
-        for (session, conversation, at_ver) in joins {
+        for (session, membership, conversation, at_ver) in memberships {
+            if membership == Membership::Left {
+                let mut effects = self.effects();
+                self.route.interest(&conversation, |interest| {
+                    interest.record_leave(&session, (conversation, at_ver), &mut effects);
+                });
+                self.apply(effects);
+                continue;
+            }
             let from = StartAt::After(at_ver.saturating_sub(1));
             self.attach(&session, conversation, from, None);
             // The user has already seen the join in their own stream.
