@@ -409,7 +409,13 @@ mod tests {
         let user = |name: &str| UserId::new(name).unwrap();
         let tenant = TenantId::new("demo").unwrap();
         let members = vec![(user("ann"), Role::Owner), (user("bob"), Role::Member)];
-        let created = Event::Created(Created { tenant, name: None, by: user("ann"), members });
+        let created = Event::Created(Created {
+            tenant,
+            name: None,
+            by: user("ann"),
+            members,
+            follows_members: false,
+        });
         let user_notes: Vec<_> =
             commands(&change(created), None).into_iter().map(|(user, _)| user).collect();
         assert_eq!(user_notes, [user("ann"), user("bob")], "the creator is notified too");

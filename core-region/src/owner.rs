@@ -33,6 +33,7 @@
 //! | [`scrub`] | Reads and decides the steps of a scrub |
 //! | [`receipts`] | Schedules the commit and announcement of receipts |
 //! | [`relocation`], [`moves`] | Moves conversations into and out of this shard |
+//! | [`following`] | Moves conversations towards their senders |
 //! | [`commit`] | Fills and writes frames |
 //! | [`shedding`] | Sheds load while queueing delay is high |
 //! | [`watchdog`] | Detects stalled writes |
@@ -49,6 +50,7 @@ mod depths;
 mod dispatch;
 mod early_reads;
 mod entry;
+mod following;
 mod held_reads;
 mod load;
 mod message_lookup;

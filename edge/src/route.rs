@@ -213,6 +213,7 @@ impl<F: Feed> Route<F> {
     ) {
         let reply = self.reject_if_forbidden(&conversation, &mut request, reply);
         let reply = self.trace(&conversation, &mut request, reply);
+        self.locate(conversation, &request);
         let started = Instant::now();
         let deadline = started + self.env.limits.home_deadline;
         let is_message = matches!(request, OwnerRequest::Command(_, UserCommand::Send(_), _));

@@ -25,6 +25,7 @@ mod edge_selection;
 mod endurance;
 mod fair_shares;
 mod faults;
+mod following;
 mod garbage;
 mod groups;
 mod hello;

@@ -13,6 +13,7 @@
 //! | [`World::new_group_id`] and related | the ID and shard of a new conversation |
 //! | [`founding`] | the settings that cannot change once a mesh stores data |
 //! | [`placement`] | the core that serves each shard, given the live cores |
+//! | [`following`] | the home that serves the recent senders of a conversation best |
 //! | [`region_change`] | the steps that add or remove a region |
 //!
 //! Placement only *proposes* an owner. Nodes with different views may propose different ones. The
@@ -22,6 +23,7 @@
 
 pub mod addresses;
 pub mod file;
+pub mod following;
 pub mod founding;
 pub mod placement;
 pub mod region_change;

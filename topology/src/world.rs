@@ -167,6 +167,8 @@ pub struct Tenant {
     /// The issuers of its users' tokens. If empty, only the development key of a local mesh is
     /// accepted.
     pub providers: Vec<IdentityProvider>,
+    /// Whether conversations [move towards their senders](crate::following).
+    pub follow_members: bool,
     /// Whether only users who have authenticated at least once can be added to a conversation.
     pub known_members_only: bool,
     /// Whether users can search for each other by name.

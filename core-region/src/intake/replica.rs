@@ -57,6 +57,14 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 timer.finish(classify(&outcome));
                 stream::reply(rid, outcome)
             }
+            Ok(ToReplica::Locate { rid, reader, conversation }) => {
+                let read = async {
+                    check(&intake, &peer, (&reader, conversation), &Query::membership_check())?;
+                    intake.replica.serve_home(&reader, conversation).await
+                };
+                let outcome = timeout(READ_TIMEOUT, read).await;
+                stream::reply(rid, outcome.unwrap_or_else(|_| Err(timed_out())))
+            }
             Ok(ToReplica::Subscribe) => {
                 if peer.role == NodeRole::Core {
                     let may_see = |shard: &ShardId| gate::may_open(&intake.world, shard, &peer);

@@ -225,7 +225,8 @@ mod tests {
     fn created(n: u8) -> Conversation {
         let (tenant, by) = (TenantId::new("t").unwrap(), UserId::new("ann").unwrap());
         let members = vec![(by.clone(), Role::Owner)];
-        let event = Event::Created(Created { tenant, name: None, by, members });
+        let event =
+            Event::Created(Created { tenant, name: None, by, members, follows_members: false });
         let created = Change { conversation: id(n), ver: 1, epoch: Epoch(1), ts_ms: 1, event };
         let mut conversation = Conversation::empty(id(n));
         conversation.apply(&created, Position::default()).unwrap();

@@ -7,7 +7,7 @@ use conversation::shard::Term;
 use tokio::sync::mpsc;
 use wire::command::{Answer, Command, MeshCommand, Query, Refusal, UserCommand};
 use wire::stream::StreamEnd;
-use wire::{ConversationId, Durability, ErrorCode, NodeId, Slot};
+use wire::{ConversationId, Durability, ErrorCode, NodeId, NodeRole, Slot};
 
 use super::OwnerOptions;
 use super::cache::CacheSlot;
@@ -17,6 +17,7 @@ use super::decide::{Decider, ReplyTo};
 use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, lookup_key, resolve};
 use super::dedupe_preload::DedupePreloads;
 use super::entry::Entry;
+use super::following::Following;
 use super::load::{Fetch, Fetched, Loader};
 use super::message_lookup::{self, MessageLookups};
 use super::prefetch::recently_active;
@@ -37,6 +38,7 @@ pub(super) struct Dispatch {
     node: NodeId,
     pub(super) decider: Decider,
     pub(super) relocation: Relocation,
+    pub(super) following: Following,
     pub(super) feed: Feed,
     pub(super) loader: Loader,
     pub(super) lookups: DedupeLookups,
@@ -91,6 +93,7 @@ impl Dispatch {
                 relocation.watermark(),
                 term.last_fork,
             ),
+            following: Following::new(relocation.watermark(), options.shard_client.clone()),
             relocation,
             feed: Feed::new(region, limits.deliveries_behind_replay),
             loader,
@@ -310,12 +313,19 @@ impl Dispatch {
                 streaming::serve(&mut self.decider, &self.feed, entry, to, actor, active, draft);
             }
             OwnerRequest::Command { rid, actor, command, trace, .. } => {
+                let (peer, head_seq) = (outbox.peer(), entry.conversation.head_seq());
+                let sent_from =
+                    (peer.role == NodeRole::Edge && !actor.is_app()).then_some(peer.region);
                 let (to, before) = (ReplyTo { outbox, rid }, self.decider.pending.changes());
                 self.decider.decide(entry, to, &actor, command, seen.as_ref());
                 let added = self.decider.pending.changes() - before;
                 if let Some(parent) = trace.filter(|_| added > 0) {
                     let (spans, changes) = self.decider.pending.open_spans(added);
                     spans.start(parent, &self.node, arrived.elapsed(), changes);
+                }
+                if let Some(region) = sent_from.filter(|_| entry.conversation.head_seq() > head_seq)
+                {
+                    self.following.on_message(&mut self.decider, entry, region);
                 }
             }
             OwnerRequest::Recover { rid, stranded, first_seq, .. } => {

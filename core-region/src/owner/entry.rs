@@ -8,6 +8,7 @@ use conversation::scrub::{Horizon, Page, Scrub};
 use conversation::sequencer::Conversation;
 use telemetry::queue::{self, Depth};
 use tokio::time::Instant;
+use topology::following::Senders;
 use wire::change::{Change, Event};
 use wire::command::View;
 use wire::{ConversationKind, Durability, Epoch, RegionId, Slot, UserId};
@@ -48,6 +49,7 @@ pub(super) struct Entry {
     /// The last change of a scrub, until it is projected.
     unprojected_scrub: Option<u64>,
     pub(super) receipt_times: ReceiptTimes,
+    pub(super) senders: Senders,
     /// The utilization of a service's table, in percent. Absent until a write finds at least 1 %.
     table_fill: Option<Depth>,
 }
@@ -76,6 +78,7 @@ impl Entry {
             scrub_page: None,
             unprojected_scrub: None,
             table_fill: None,
+            senders: Senders::default(),
             receipt_times: ReceiptTimes::new(projected_seq > 0),
         }
     }

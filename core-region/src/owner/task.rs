@@ -227,6 +227,9 @@ impl OwnerTask {
         if self.backlog.is_empty() {
             self.shedding.idle();
         }
+        let Dispatch { following, decider, .. } = &mut self.dispatch;
+        decider.now_ms = self.wall_clock.unix_ms();
+        following.on_tick(decider, &mut self.requests.cache);
     }
 
     fn publish_depths(&self) {

@@ -548,7 +548,8 @@ async fn a_move_lost_with_its_region_has_no_effect() {
     let to = Home { generation: 1, shard: homed_in(AWAY, shard) };
     let starts = harness.store(AWAY).lease(shard).await.unwrap().starts.iter().collect();
     let tenure = Tenure { shard, after: Epoch(0), until: Epoch(1), ended_ts_ms: 9, starts };
-    let moved_out = Event::MovedOut(MovedOut { to, head_seq: 1, tenures: vec![tenure] });
+    let moved_out =
+        Event::MovedOut(MovedOut { to, head_seq: 1, tenures: vec![tenure], followed_ms: None });
     replicate_projections_only(&harness, id, 3, [moved_out]).await;
     kill_and_fail_over(&mut harness, "r1/core/1", "r2/core/1").await;
     let home = Home { generation: 0, shard };

@@ -160,6 +160,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, actor: &Actor, groups: &[
             name: name.map(Into::into),
             by: actor.user.clone(),
             members: vec![(actor.user.clone(), Role::Owner)],
+            follows_members: false,
         })
     };
     let mut ver = 0;

@@ -32,12 +32,14 @@ pub(super) const VIEW: Query = Query::View { members_after: None };
 
 pub(super) fn group_payload(
     shared: &Shared,
+    user: &User,
     answer: Result<Answer, Refusal>,
 ) -> Result<(GroupPayload, bool), Refused> {
-    match answer? {
-        Answer::View { view, created } => Ok((shared.dispatcher.encoder.group(&view), created)),
-        _ => Err(internal().into()),
-    }
+    let Answer::View { view, created } = answer? else { return Err(internal().into()) };
+    let mut group = shared.dispatcher.encoder.group(&view);
+    let tenant = shared.env.world.tenancy(&user.actor.tenant);
+    group.home_pinned |= tenant.is_some_and(|tenant| tenant.home.is_some());
+    Ok((group, created))
 }
 
 /// Checks the encryption of a new conversation against its kind and the tenant's setting.
@@ -86,7 +88,9 @@ pub(crate) async fn create_group(
         match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
             // The creation may have been lost with its region.
             Err(refusal) if refusal.code == ErrorCode::NotFound => {}
-            view => return Ok((StatusCode::OK, JsonResponse(group_payload(&shared, view)?.0))),
+            view => {
+                return Ok((StatusCode::OK, JsonResponse(group_payload(&shared, &user, view)?.0)));
+            }
         }
     }
     let id = earlier
@@ -100,10 +104,12 @@ pub(crate) async fn create_group(
     let is_home_fixed =
         earlier.is_some() || home_region.is_some() || tenant.is_some_and(|it| it.home.is_some());
     let id = if is_home_fixed { id } else { group.reserve(&shared, id).await? };
-    let command = UserCommand::CreateGroup { name: name.into(), members, settings };
+    let follows_members = home_region.is_none();
+    let command =
+        UserCommand::CreateGroup { name: name.into(), members, settings, follows_members };
     let answer =
         own_membership::change(&shared.route, id, &user.actor, command, Membership::Joined).await;
-    Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, answer)?.0)))
+    Ok((StatusCode::CREATED, JsonResponse(group_payload(&shared, &user, answer)?.0)))
 }
 
 /// Applies the tenant's rules and defaults to a request, and chooses the group's home.
@@ -213,7 +219,7 @@ pub(crate) async fn view(
     let members_after = members_after.as_deref().map(user_id).transpose()?;
     let query = administration::view_query(&user, members_after);
     let answer = shared.route.query(id, Some(user.actor.clone()), query).await;
-    let (group, _) = group_payload(&shared, answer)?;
+    let (group, _) = group_payload(&shared, &user, answer)?;
     shared.app_audit.record_read(&user.actor, id).await?;
     Ok(JsonResponse(group))
 }
@@ -262,5 +268,5 @@ pub(crate) async fn change_members(
     if let (Ok(answer), Some(expected)) = (&answer, joined.or(left)) {
         own_membership::wait_for_inbox(&shared.route, &user.actor, answer, expected).await;
     }
-    Ok(JsonResponse(group_payload(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, &user, answer)?.0))
 }

@@ -79,7 +79,7 @@ pub(crate) async fn open(
     } else {
         own_membership::wait_for_inbox(&shared.route, actor, &answer, Membership::Joined).await;
     }
-    let (group, created) = group_payload(&shared, Ok(answer))?;
+    let (group, created) = group_payload(&shared, &user, Ok(answer))?;
     if record.is_encrypted() {
         Box::pin(pair.copy_blocks_from_streams(group.conversation_id)).await?;
     }

@@ -22,7 +22,7 @@ use wire::client::mls::Encryption;
 use wire::command::{Actor, Answer, Refusal, UserCommand, View};
 use wire::{ConversationId, Durability, ErrorCode};
 
-use super::conversations::{VIEW, check_encryption, new_group};
+use super::conversations::{VIEW, check_encryption, group_payload, new_group};
 use super::group_ids::NewGroup;
 use super::reservations::OnceEntry;
 use crate::extract::{User, user_ids};
@@ -62,7 +62,8 @@ pub(super) async fn create(
     };
     // The owner's response cannot decide this, because a command is resent after a takeover.
     let status = if view.settings.contains(&own) { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, JsonResponse(shared.dispatcher.encoder.group(&view))))
+    let (group, _) = group_payload(shared, user, Ok(Answer::View { view, created: false }))?;
+    Ok((status, JsonResponse(group)))
 }
 
 impl<'a> IndexEntry<'a> {
@@ -123,8 +124,8 @@ impl<'a> IndexEntry<'a> {
             check_encryption(shared, app, id.kind, id.is_encrypted().then_some(Encryption::Mls))?;
             adapt_settings(&mut settings, id);
         }
-        let command =
-            UserCommand::CreateGroup { name: request.name.as_str().into(), members, settings };
+        let (name, follows_members) = (request.name.as_str().into(), request.home_region.is_none());
+        let command = UserCommand::CreateGroup { name, members, settings, follows_members };
         let answer = shared.route.command(id, app.clone(), command).await;
         found(answer)?.ok_or_else(|| {
             Refused::new(ErrorCode::Conflict, "the group with this external_id was erased")

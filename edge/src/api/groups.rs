@@ -107,7 +107,7 @@ pub(crate) async fn join(
     let command = UserCommand::JoinOpen { is_automatic: false };
     let answer =
         own_membership::change(&shared.route, id, actor, command, Membership::Joined).await;
-    Ok(JsonResponse(group_payload(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, &user, answer)?.0))
 }
 
 /// `PATCH /v1/groups/{id}`
@@ -136,7 +136,7 @@ pub(crate) async fn change_settings(
             Box::pin(administration::apply(&shared, &user, id, "administer_settings", &request))
                 .await;
     }
-    Ok(JsonResponse(group_payload(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, &user, answer)?.0))
 }
 
 /// `POST /v1/groups/{id}/leave`
@@ -181,6 +181,7 @@ async fn set_pin(
     let id = conversation(shared, &user, id)?;
     let seq = extract::seq(seq)?;
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
-    let answer = shared.route.command(id, user.actor, UserCommand::Pin { seq, pinned }).await;
-    Ok(JsonResponse(group_payload(shared, answer)?.0))
+    let answer =
+        shared.route.command(id, user.actor.clone(), UserCommand::Pin { seq, pinned }).await;
+    Ok(JsonResponse(group_payload(shared, &user, answer)?.0))
 }

@@ -122,7 +122,7 @@ pub(crate) async fn join(
     let id = code.conversation;
     let answer =
         own_membership::change(&shared.route, id, &user.actor, command, Membership::Joined).await;
-    Ok(JsonResponse(group_payload(&shared, answer)?.0))
+    Ok(JsonResponse(group_payload(&shared, &user, answer)?.0))
 }
 
 /// `DELETE /v1/invites/{code}`

@@ -45,7 +45,7 @@ impl Dispatcher {
 
 impl Interest {
     fn set_floor(&mut self, session: &Session, position: StoredPosition) {
-        let StoredPosition { conversation, at_ver, joined_seq, head } = position;
+        let StoredPosition { conversation, at_ver, joined_seq, head, .. } = position;
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
         // The owner does not report the access of a user who has left by then.
         let access = Access { joined_seq, visibility: None, ver: at_ver.saturating_sub(1) };

@@ -185,6 +185,7 @@ pub(super) fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload
             .zone(shard.zone)
             .map_or_else(|| format!("z{}", shard.zone.0), |zone| zone.name.clone()),
         home_region: world.region_name(world.serving_home(&shard)),
+        home_pinned: !view.follows_members,
         acting_region: world.region_name(view.acting_region),
         durability: world.durability_of(&shard),
         epoch: view.epoch.0,

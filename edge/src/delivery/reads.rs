@@ -217,6 +217,11 @@ impl Dispatcher {
         let Answer::Positions(positions) = self.query_replica(&replica, read).await? else {
             return None;
         };
+        for position in &positions.conversations {
+            if let Some(home) = position.home {
+                self.route.learn_home(position.conversation, home);
+            }
+        }
         Some(positions)
     }
 

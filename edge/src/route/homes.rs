@@ -24,6 +24,16 @@ impl Homes {
         self.moved.read().get(conversation).map_or(conversation.shard, |placement| placement.shard)
     }
 
+    pub(super) fn contains(&self, conversation: &ConversationId) -> bool {
+        self.moved.read().contains_key(conversation)
+    }
+
+    /// Records that a conversation is in its original shard, unless another is known.
+    pub(super) fn assume_original(&self, conversation: ConversationId) {
+        let original = Home { generation: 0, shard: conversation.shard };
+        self.moved.write().entry(conversation).or_insert(original);
+    }
+
     /// Records a home if it is valid and newer than the known one. Returns whether it was recorded.
     pub(super) fn update(&self, world: &World, conversation: ConversationId, home: Home) -> bool {
         let (origin, to) = (conversation.shard, home.shard);
@@ -38,11 +48,11 @@ impl Homes {
         is_newer
     }
 
-    /// Evicts the entries that are not watched.
+    /// Evicts all entries except those of watched conversations that have moved.
     pub(super) fn evict_unwatched(&self, is_watched: impl Fn(&ConversationId, &ShardId) -> bool) {
-        self.moved
-            .write()
-            .retain(|conversation, placement| is_watched(conversation, &placement.shard));
+        self.moved.write().retain(|conversation, home| {
+            home.generation > 0 && is_watched(conversation, &home.shard)
+        });
     }
 
     pub(super) fn len(&self) -> usize {

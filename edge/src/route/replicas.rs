@@ -4,16 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use telemetry::trace::{Kind, Span};
+use tokio::time::timeout;
 use topology::placement::{self, LiveNodes};
-use wire::command::Answer;
+use wire::change::Home;
+use wire::command::{Answer, UserCommand};
 use wire::stream::{FromOwner, Purpose, ToReplica};
 use wire::{ConversationId, Durability, NodeId, NodeRole, RegionId, ShardId, ZoneId};
 
-use super::Route;
-use super::feed::Feed;
+use super::feed::{Feed, Watches as _};
+use super::{OwnerRequest, Route};
 
 /// A round trip that takes longer than this is worth avoiding.
 const NEAR_ROUND_TRIP_MAX: Duration = Duration::from_millis(10);
+/// By this time the original home has redirected the request itself.
+const LOCATE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl<F: Feed> Route<F> {
     /// Returns whether some core of the zone is far from this edge.
@@ -65,6 +69,50 @@ impl<F: Feed> Route<F> {
     /// Returns whether the conversation's owner is known to be in this region.
     pub(crate) fn is_served_in(self: &Arc<Self>, id: &ConversationId, region: RegionId) -> bool {
         self.link(&self.homes.shard_of(id)).acting_region() == Some(region)
+    }
+
+    /// Follows a move that a replica has reported, unless it is known.
+    pub(crate) fn learn_home(self: &Arc<Self>, conversation: ConversationId, home: Home) {
+        if self.homes.shard_of(&conversation) != home.shard {
+            self.follow_move(conversation, home);
+        }
+    }
+
+    /// Asks the nearest replica, once, whether a conversation that this edge does not watch has
+    /// moved. A request to a distant original home is then rerouted before that home responds.
+    pub(super) fn locate(self: &Arc<Self>, conversation: ConversationId, request: &OwnerRequest) {
+        let Some(reader) = request.actor() else { return };
+        let is_creation = matches!(
+            request,
+            OwnerRequest::Command(
+                _,
+                UserCommand::CreateGroup { .. }
+                    | UserCommand::PlaceDirect { .. }
+                    | UserCommand::OpenDirect { .. },
+                _
+            )
+        );
+        if is_creation
+            || !conversation.kind.is_chat()
+            || conversation.shard.home == self.env.node.region
+            || self.homes.contains(&conversation)
+            || self.interest(&conversation, |interest| interest.has(&conversation))
+        {
+            return;
+        }
+        self.homes.assume_original(conversation);
+        let replica = self.replica_of(&conversation).filter(|replica| {
+            replica.region != conversation.shard.home && self.is_distant(conversation.shard.zone)
+        });
+        let Some(replica) = replica else { return };
+        let read = ToReplica::Locate { rid: 1, reader: reader.clone(), conversation };
+        let route = self.clone();
+        self.env.tasks.spawn_until_stop("locate", async move {
+            let answer = timeout(LOCATE_TIMEOUT, route.query_replica(&replica, read)).await;
+            if let Ok(Some(Answer::Moving(home))) = answer {
+                route.learn_home(conversation, home);
+            }
+        });
     }
 
     pub(crate) async fn query_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {

@@ -242,6 +242,7 @@ async fn read_inbox(
                 at_ver,
                 joined_seq,
                 head: None,
+                home: None,
             },
         ));
         let vers = (*first_ver.get_or_insert(head_ver), head_ver);

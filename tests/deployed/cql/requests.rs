@@ -36,6 +36,7 @@ pub(super) fn frame(conversation: ConversationId, vers: std::ops::RangeInclusive
             name: Some("tea".into()),
             by: user("ann"),
             members: vec![(user("ann"), Role::Owner), (user("bob"), Role::Member)],
+            follows_members: false,
         }),
         seq => Event::Message(Message {
             seq,

@@ -78,6 +78,7 @@ const EDITS: &[(Effect, &str, &[&str])] = &[
             "scopes = 'openid'",
             "resource = 'https://chat.example'",
             "signup_url = 'https://own.example/new'",
+            "follow_members = false",
             "known_members_only = true",
             "directory = 'off'",
             "edit_window_s = 0",

@@ -64,6 +64,8 @@ const FAILOVERS_SALT: u64 = 0xfa11_0e6f_a110_e6fa;
 const AUTO_FAILOVERS_SALT: u64 = 0xb0d5_a11e_b0d5_a11e;
 /// Salt for log trimming.
 const TRIMS_SALT: u64 = 0x7215_1065_7215_1065;
+/// Selects the seeds whose conversations follow their senders.
+const FOLLOWING_SALT: u64 = 0xf011_0a1e_f011_0a1e;
 /// The `max_rpo` of scenarios with automatic failover.
 const MAX_RPO: Duration = Duration::from_secs(10);
 /// Log retention in scenarios with trimming.
@@ -156,8 +158,8 @@ pub fn world_with_points_of_presence() -> Arc<World> {
 /// moves of multi-region (1 in 3)
 /// and single-region (1 in 4) conversations, fence reads (1 in 8), manual failover (1 in 5),
 /// automatic failover by `max_rpo` (1 in 8), log trimming under load (1 in 3), message edits,
-/// deletions and reactions (1 in 2), two edges per region (1 in 5), and channels instead of groups
-/// (1 in 6).
+/// deletions and reactions (1 in 2), two edges per region (1 in 5), channels instead of groups
+/// (1 in 6), and automatic moves (1 in 4).
 #[must_use]
 pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     let mut scenario = base_scenario(world, seed);
@@ -217,6 +219,11 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     if SmallRng::seed_from_u64(seed.rotate_left(20) ^ EDGES_SALT).random_ratio(1, 5) {
         scenario.world = Arc::new(with_edges(&scenario.world, 2));
     }
+    let mut rng = ScenarioRng::new(world, seed.rotate_left(44) ^ FOLLOWING_SALT);
+    if rng.inner.random_ratio(1, 4) {
+        scenario.load.busy_region = world.regions[rng.index(world.regions.len())].id.0;
+        scenario.load.groups += 4;
+    }
     scenario
 }
 
@@ -268,6 +275,7 @@ impl<'a> ScenarioRng<'a> {
             reads_per_s: self.tenths(0..=10),
             moves_per_s: 0.0,
             region_moves_per_s: 0.0,
+            busy_region: 0,
             erasures: 0,
             commit_races: false,
             fork_scripts: false,

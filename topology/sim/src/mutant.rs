@@ -51,6 +51,8 @@ pub enum Mutant {
     MoveNotFollowed,
     /// An edge creates a direct conversation without asking its pair record.
     PairRecordSkipped,
+    /// A conversation follows its senders although somebody has chosen its home.
+    PinnedHomeFollows,
     /// A new owner does not continue its predecessor's moves.
     MoveForgotten,
     /// The owner of a single-region shard does not wait for its projections to reach every region.
@@ -158,6 +160,7 @@ impl Mutant {
             Self::SubscriptionLostOnResume => Some("subscription-lost-on-resume"),
             Self::MoveNotFollowed => Some("move-not-followed"),
             Self::PairRecordSkipped => Some("pair-record-skipped"),
+            Self::PinnedHomeFollows => Some("pinned-home-follows"),
             Self::MoveForgotten => Some("move-forgotten"),
             Self::MoveSkipsReplication => Some("move-skips-replication"),
             Self::LeaseNotWaitedFor => Some("lease-not-waited-for"),

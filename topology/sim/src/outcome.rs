@@ -198,6 +198,8 @@ pub struct Counts {
     pub reconnects: u64,
     /// Number of terms, excluding the first term of each shard.
     pub takeovers: u64,
+    /// Moves that `follow_members` has started.
+    pub automatic_moves: u64,
     /// Messages that were stored only in a lost region and recovered when it returned.
     pub recovered: u64,
     /// UDP datagrams and TCP segments sent.

@@ -93,6 +93,9 @@ config::section! {
         moves_per_s: f64 = default("0.0") in 0..=100,
         /// Moves of single-region conversations per second.
         region_moves_per_s: f64 = default("0.0") in 0..=100,
+        /// ID of a region whose users send most messages, or 0. With it, two groups in three have no
+        /// chosen home, and follow these users.
+        busy_region: u16 = default("0"),
         /// Number of additional users who are erased, spread over the tenants. Cores run the
         /// compliance service if there are any.
         erasures: u16 = default("0") in 0..=50,

@@ -175,6 +175,7 @@ pub fn evaluate(evidence: &Evidence<'_>) -> Outcome {
     }
     for log in evidence.logs.values() {
         check_contiguous(log).into_iter().for_each(|detail| broken("dense", detail));
+        check_pin(log).into_iter().for_each(|detail| broken("pinned", detail));
     }
     let renames = evidence.ledger.renames();
     for (id, log) in evidence.logs {
@@ -263,6 +264,22 @@ fn check_contiguous(changes: &[Change]) -> Option<String> {
         (ver, epoch) = (change.ver, change.epoch);
     }
     None
+}
+
+/// Checks that a conversation does not move automatically once somebody has chosen its home.
+fn check_pin(changes: &[Change]) -> Option<String> {
+    let chooses_home = |change: &Change| match &change.event {
+        Event::Created(created) => change.conversation.kind.has_roles() && !created.follows_members,
+        Event::MovedOut(out) => out.followed_ms.is_none(),
+        _ => false,
+    };
+    let moved =
+        changes.iter().skip_while(|it| !chooses_home(it)).find(|it| is_automatic_move(it))?;
+    Some(format!("{} left its chosen home at ver {}", moved.conversation, moved.ver))
+}
+
+fn is_automatic_move(change: &Change) -> bool {
+    matches!(&change.event, Event::MovedOut(out) if out.followed_ms.is_some())
 }
 
 /// Checks that guests received only messages from their memberships, or earlier history after an

@@ -120,6 +120,10 @@ fn detect(mutant: Mutant) -> Option<String> {
                     |_: &str| Ok(World::parse(include_str!("../worlds/growing.toml")).unwrap());
                 Scenario::parse(include_str!("region-change.toml"), &world).unwrap()
             }
+            Mutant::PinnedHomeFollows => {
+                let world = |_: &str| Ok(World::clone(&draw::world_with_points_of_presence()));
+                Scenario::parse(include_str!("following.toml"), &world).unwrap()
+            }
             Mutant::PairRecordSkipped => {
                 let world = world_with_backend(include_str!("../worlds/explore.toml")).unwrap();
                 Scenario::parse(include_str!("openings.toml"), &|_| Ok(world.clone())).unwrap()

@@ -270,6 +270,18 @@ fn concurrent_openings_agree_during_an_upgrade_and_the_loss_of_a_region() {
     assert!(outcome.held, "{:#?}", outcome.broken);
 }
 
+#[test]
+#[ignore = "soak: simulator"]
+fn conversations_follow_their_senders_despite_packet_loss_and_a_lost_region() {
+    let world = |_: &str| Ok(topology::World::clone(&draw::world_with_points_of_presence()));
+    let scenario = Scenario::parse(include_str!("following.toml"), &world).unwrap();
+    for seed in 1..=3 {
+        let outcome = run_seed(&scenario, seed);
+        assert_passed(&outcome);
+        assert!(outcome.counts.automatic_moves > 0, "nothing moved with seed {seed}");
+    }
+}
+
 fn erasure_scenario() -> Scenario {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     Scenario::parse(include_str!("erasure.toml"), &world).unwrap()

@@ -116,6 +116,9 @@ section! {
         durability: Option<Located<Durability>> = required(r#""multi-region""#),
         /// Home region of new groups. Defaults to the region of the user who creates the group.
         home: Option<Text> = optional(r#""eu-west""#),
+        /// Whether a conversation whose home nobody chose moves to the region that serves its recent
+        /// senders best. It has no effect if `home` is set.
+        follow_members: bool = default("true"),
         /// The `iss` claim of its users' tokens, which must also have a `tenant` claim. Requires
         /// `jwks_file` or `jwks`. For other providers, use `[[issuer]]`.
         issuer: Option<Text> = optional(r#""https://id.example.org""#),

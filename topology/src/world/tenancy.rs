@@ -20,6 +20,8 @@ pub struct Tenancy {
     pub durability: Durability,
     /// Home region of new groups. If `None`, a group's home is its creator's region.
     pub home: Option<RegionId>,
+    /// See [`Tenant::follow_members`].
+    pub follow_members: bool,
     /// See [`Tenant::known_members_only`].
     pub known_members_only: bool,
     /// Seconds during which an author can edit a message, or `None` for no limit.
@@ -48,6 +50,7 @@ impl Tenancy {
             zone: tenant.zone,
             durability: tenant.durability,
             home: tenant.home,
+            follow_members: tenant.follow_members,
             known_members_only: tenant.known_members_only,
             edit_window_s: tenant.edit_window_s,
             directory: tenant.directory,

@@ -1,8 +1,10 @@
 //! Reads the [`Positions`] from which a new session starts. Unlike a page, they need not be current,
 //! because the edge watches the user's stream and each conversation from there at its owner.
 
+use conversation::projection::LoadedConversation;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use store::StoreError;
+use wire::change::Home;
 use wire::command::{Actor, Answer, InboxItem, Positions, StoredPosition};
 use wire::stream::AsOf;
 use wire::{ConversationId, Epoch};
@@ -38,7 +40,7 @@ impl Replica {
         id: ConversationId,
         left_after_ms: u64,
     ) -> Result<Option<Positions>, StoreError> {
-        let (ver, epoch) = self.stored_head(id).await?.unwrap_or_default();
+        let (ver, epoch) = head_of(&self.live.store.outline(id).await?).unwrap_or_default();
         let Some(stream) = self.rebuild_stream(id, AsOf { ver, seq: 0, epoch }).await? else {
             return Ok(None);
         };
@@ -70,11 +72,21 @@ impl Replica {
 
     async fn stored_position(&self, line: InboxItem) -> Result<StoredPosition, StoreError> {
         let InboxItem { conversation, at_ver, joined_seq, .. } = line;
-        let head = self.stored_head(conversation).await?;
-        Ok(StoredPosition { conversation, at_ver, joined_seq, head })
+        let outline = self.live.store.outline(conversation).await?;
+        let (head, home) = (head_of(&outline), outline.arrived_home());
+        Ok(StoredPosition { conversation, at_ver, joined_seq, head, home })
     }
 
-    async fn stored_head(&self, id: ConversationId) -> Result<Option<(u64, Epoch)>, StoreError> {
-        Ok(self.live.store.outline(id).await?.head.map(|head| (head.head_ver, head.epoch)))
+    /// Returns the home of a conversation that has moved, as this region has stored it.
+    pub(crate) async fn serve_home(&self, reader: &Actor, id: ConversationId) -> Outcome {
+        let holder = holder(Some(reader));
+        let _permit = self.inbox_permits.acquire(holder.tenant, holder.user).await;
+        let outline = self.live.store.outline(id).await.ok();
+        let original = Home { generation: 0, shard: id.shard };
+        finish(outline.map(|outline| Answer::Moving(outline.arrived_home().unwrap_or(original))))
     }
+}
+
+fn head_of(outline: &LoadedConversation) -> Option<(u64, Epoch)> {
+    outline.head.as_ref().map(|head| (head.head_ver, head.epoch))
 }

@@ -117,6 +117,12 @@ impl ShardClient {
         }
     }
 
+    /// Returns whether the region has a live core that is not draining.
+    #[must_use]
+    pub fn has_serving_core(&self, region: wire::RegionId) -> bool {
+        self.shared.views.borrow().has_serving_core(region)
+    }
+
     /// Returns the id of a user's own stream, or `None` if the tenant is unknown.
     #[must_use]
     pub fn user_stream(&self, tenant: &TenantId, user: &UserId) -> Option<ConversationId> {

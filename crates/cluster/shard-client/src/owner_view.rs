@@ -7,7 +7,7 @@ use mesh::Membership;
 use tokio::sync::watch;
 use topology::World;
 use topology::placement::{self, LiveNodes, Owners};
-use wire::{NodeId, NodeRole, ShardId};
+use wire::{NodeId, NodeRole, RegionId, ShardId};
 
 /// A snapshot of the shard owners and the membership.
 #[derive(Default)]
@@ -45,6 +45,11 @@ impl OwnerView {
     #[must_use]
     pub fn owner(&self, shard: &ShardId) -> Option<&NodeId> {
         self.owners.get(shard)
+    }
+
+    /// Returns whether the region has a live core that is not draining.
+    pub(crate) fn has_serving_core(&self, region: RegionId) -> bool {
+        self.live.in_region(region).next().is_some()
     }
 
     /// Returns the core in the edge's [feed region](World::feed_region) that relays the shard's

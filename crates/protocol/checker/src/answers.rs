@@ -124,7 +124,13 @@ mod tests {
     /// 200 ms.
     fn is_accepted(claim: Claim, span: Span) -> bool {
         let (tenant, members) = (TenantId::new("demo").unwrap(), vec![(ann(), Role::Owner)]);
-        let created = Event::Created(Created { tenant, name: None, by: ann(), members });
+        let created = Event::Created(Created {
+            tenant,
+            name: None,
+            by: ann(),
+            members,
+            follows_members: false,
+        });
         let message = Event::Message(Message {
             seq: 1,
             sender: ann(),

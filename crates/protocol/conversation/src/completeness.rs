@@ -325,7 +325,13 @@ mod tests {
                 restriction: None,
             }))
         };
-        let created = Created { tenant, name: None, by: bob.clone(), members: Vec::new() };
+        let created = Created {
+            tenant,
+            name: None,
+            by: bob.clone(),
+            members: Vec::new(),
+            follows_members: false,
+        };
         let entries =
             [entry(Event::Created(created)), sent(at(1, 1), 1), members(true), members(false)];
         let after = |actor, count| Reader::default().advance(actor, &entries[..count], None);

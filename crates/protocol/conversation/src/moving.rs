@@ -255,6 +255,7 @@ impl Location {
             to: Home { generation: self.placement.generation + 1, shard: to },
             head_seq,
             tenures,
+            followed_ms: None,
         })
     }
 }

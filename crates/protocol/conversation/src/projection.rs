@@ -213,9 +213,11 @@ impl RowBuilder {
             Event::MembersChanged(changed) => self.members_changed(change, changed, at),
             Event::User(event) => self.user_event(change, event, at),
             Event::MovedOut(out) => {
-                self.home(conversation, Location::after_move_out(change, out), at)
+                self.home(conversation, Location::after_move_out(change, out), out.followed_ms, at)
             }
-            Event::MovedIn(moved) => self.home(conversation, Location::after_move_in(moved), at),
+            Event::MovedIn(moved) => {
+                self.home(conversation, Location::after_move_in(moved), moved.followed_ms, at)
+            }
             Event::Revised(revised) => self.revised(change, revised, at),
             Event::Reacted(reacted) => self.reacted(change, reacted, at),
             Event::SettingsChanged(changed) => self.settings(change, changed, at),
@@ -302,6 +304,7 @@ impl RowBuilder {
             by: created.by.clone(),
             ts_ms: change.ts_ms,
             at,
+            follows_members: created.follows_members,
         };
         self.put(&facts, at);
         let is_direct = conversation.kind == ConversationKind::Direct;
@@ -467,8 +470,14 @@ impl RowBuilder {
         self.put(&ActivityRow { stream, last, at }, at);
     }
 
-    fn home(&mut self, conversation: ConversationId, location: Location, at: Position) {
-        self.put(&HomeRow { conversation, location, at }, at);
+    fn home(
+        &mut self,
+        conversation: ConversationId,
+        location: Location,
+        followed_ms: Option<u64>,
+        at: Position,
+    ) {
+        self.put(&HomeRow { conversation, location, at, followed_ms }, at);
     }
 }
 

@@ -200,7 +200,12 @@ mod tests {
     fn only_changes_from_this_shards_log_are_rebuilt_for_a_moved_conversation() {
         let home = |n, shard| Home { generation: n, shard };
         let moved_out = |n, to| {
-            Some(Event::MovedOut(MovedOut { to: home(n, shard(to)), head_seq: 0, tenures: vec![] }))
+            Some(Event::MovedOut(MovedOut {
+                to: home(n, shard(to)),
+                head_seq: 0,
+                tenures: vec![],
+                followed_ms: None,
+            }))
         };
         let moved_in = |n, from, here| {
             let here = home(n, shard(here));
@@ -209,6 +214,7 @@ mod tests {
                 from: shard(from),
                 epoch_base: Epoch(1),
                 tenures: vec![],
+                followed_ms: None,
             }))
         };
         let changes = vec![

@@ -68,7 +68,9 @@ use settings::Settings;
 use table::Table;
 use targets::Targets;
 
-pub use crate::projection::{LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage};
+pub use crate::projection::{
+    FactsRow, LoadedConversation, LoadedMessage, LoadedSegment, RequiredMessage,
+};
 pub use amend::check_amendment;
 pub use conflicts::{Conflicts, StrandedMessages};
 pub use direct::placed_direct;
@@ -86,6 +88,8 @@ pub use settings::check_external_id;
 pub struct Conversation {
     id: ConversationId,
     location: Location,
+    /// The time of the last move, if it was automatic.
+    followed_ms: Option<u64>,
     facts: Option<Facts>,
     is_closed: bool,
     members: BTreeMap<UserId, Member>,
@@ -129,6 +133,14 @@ pub struct Facts {
     pub tenant: TenantId,
     pub name: Option<SmolStr>,
     pub by: UserId,
+    /// See [`Created::follows_members`].
+    pub follows_members: bool,
+}
+
+impl From<FactsRow> for Facts {
+    fn from(FactsRow { tenant, name, by, follows_members, .. }: FactsRow) -> Self {
+        Self { tenant, name, by, follows_members }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,6 +217,7 @@ impl Conversation {
         Self {
             id,
             location: Location::initial(id.shard),
+            followed_ms: None,
             facts: None,
             is_closed: false,
             members: BTreeMap::new(),
@@ -250,10 +263,11 @@ impl Conversation {
         rows.mentions.iter().for_each(|row| inbox.put_mention(row.mention));
         Self {
             id,
+            followed_ms: rows.placement.as_ref().and_then(|row| row.followed_ms),
             location: rows
                 .placement
                 .map_or_else(|| Location::initial(id.shard), |row| row.location),
-            facts: rows.facts.map(|row| Facts { tenant: row.tenant, name: row.name, by: row.by }),
+            facts: rows.facts.map(Facts::from),
             is_closed: rows.closed.is_some(),
             members: members.collect(),
             first_seq: rows.floor.map_or(1, |row| row.first_seq),
@@ -339,8 +353,14 @@ impl Conversation {
             Event::Message(message) => self.apply_message(change, message, at),
             Event::MembersChanged(changed) => self.apply_members(changed, change.ver),
             Event::User(event) => self.apply_user_event(change, event),
-            Event::MovedOut(out) => self.location = Location::after_move_out(change, out),
-            Event::MovedIn(moved) => self.location = Location::after_move_in(moved),
+            Event::MovedOut(out) => {
+                self.location = Location::after_move_out(change, out);
+                self.followed_ms = out.followed_ms;
+            }
+            Event::MovedIn(moved) => {
+                self.location = Location::after_move_in(moved);
+                self.followed_ms = moved.followed_ms;
+            }
             Event::Revised(revised) => {
                 self.record_dedupe(change, revised.message.seq, revised.fingerprint, at);
                 self.targets.on_revised(change, revised);
@@ -410,6 +430,7 @@ impl Conversation {
             tenant: created.tenant.clone(),
             name: created.name.clone(),
             by: created.by.clone(),
+            follows_members: created.follows_members,
         });
         let members = created
             .members

@@ -276,8 +276,13 @@ mod tests {
         };
         assert!(is_hidden("current").await, "a fork has discarded the group");
         let (tenant, name) = (TenantId::new("demo").unwrap(), Some("current".into()));
-        let created =
-            Created { tenant: tenant.clone(), name, by: UserId::app(), members: Vec::new() };
+        let created = Created {
+            tenant: tenant.clone(),
+            name,
+            by: UserId::app(),
+            members: Vec::new(),
+            follows_members: false,
+        };
         commit_event(&*store, 1, 1, Event::Created(created)).await;
         assert!(!is_hidden("current").await && is_hidden("former").await);
         commit_event(&*store, 1, 2, Event::Closed(Closed { tenant })).await;

@@ -45,7 +45,7 @@ impl<'a> Shown<&'a Message> {
         let labels = match event {
             Event::Message(sent) => return message(sent),
             Event::Revised(revised) => return message(&revised.message),
-            Event::Created(Created { name, by, tenant: _, members: _ }) => {
+            Event::Created(Created { name, by, tenant: _, members: _, follows_members: _ }) => {
                 name.iter().map(|name| Label::new(Field::GroupName, name, by)).collect()
             }
             Event::SettingsChanged(changed) => {

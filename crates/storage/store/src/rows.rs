@@ -202,7 +202,7 @@ impl<S: Rows> Projections for S {
     }
 
     async fn outline(&self, id: ConversationId) -> Result<LoadedConversation, StoreError> {
-        load(self, id, &[Kind::Facts, Kind::Head]).await
+        load(self, id, &[Kind::Facts, Kind::Head, Kind::Home]).await
     }
 
     async fn last_activity(&self, id: ConversationId) -> Result<LoadedConversation, StoreError> {

@@ -59,7 +59,6 @@ impl Run<'_> {
         invitations: &Invitations,
     ) {
         let load = &self.scenario.load;
-        let rate = SendRate::per_writer(load, population.writers.len());
         let readers = population.writers.len() as f64;
         for sim_user in &population.writers {
             let (Some(workload), seed) =
@@ -67,6 +66,7 @@ impl Run<'_> {
             else {
                 continue;
             };
+            let rate = SendRate::per_writer(load, population.writers.len(), sim_user.region);
             let writer = Writer::new(workload.clone(), sim_user.clone(), conversations, rate, seed);
             self.spawn(sim_user.region, writer.run());
             if load.reads_per_s > 0.0 {

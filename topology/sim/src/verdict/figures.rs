@@ -29,6 +29,8 @@ pub(super) fn outcome(
     let sends = evidence.ledger.sends();
     counts.packets = evidence.cluster.fabric.sent();
     counts.takeovers = evidence.observer.takeovers.len() as u64;
+    let changes = evidence.logs.values().flatten();
+    counts.automatic_moves = changes.filter(|it| super::is_automatic_move(it)).count() as u64;
     Outcome {
         scenario: scenario.name.clone(),
         about: scenario.about.clone(),

@@ -26,6 +26,8 @@ pub enum Plan {
         name: String,
         /// The group's home region.
         home: RegionId,
+        /// Whether the request names that home. Otherwise the creator is there.
+        is_pinned: bool,
         durability: Durability,
         is_channel: bool,
     },
@@ -115,6 +117,7 @@ fn plans(world: &World, load: &Load, writers: &[SimUser], rng: &mut impl Rng) ->
             tenant: tenant.id.clone(),
             name: format!("group {n}"),
             home,
+            is_pinned: load.busy_region == 0 || (n + round).is_multiple_of(3),
             durability,
             is_channel: (n as f64) < f64::from(load.groups) * load.channel_share,
         });

@@ -86,7 +86,7 @@ async fn create_one(
 ) -> anyhow::Result<SimConversation> {
     let http = |tenant: &TenantId| workload.http(tenant, creator, seed);
     match plan {
-        Plan::Group { tenant, name, home, durability, is_channel } => {
+        Plan::Group { tenant, name, home, is_pinned, durability, is_channel } => {
             let everyone = population
                 .writers
                 .iter()
@@ -101,7 +101,7 @@ async fn create_one(
                     .filter(|member| *member != creator)
                     .map(ToString::to_string)
                     .collect(),
-                home_region: Some(workload.world.region_name(home)),
+                home_region: is_pinned.then(|| workload.world.region_name(home)),
                 durability: Some(durability),
                 ..CreateGroup::default()
             };

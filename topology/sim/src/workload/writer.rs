@@ -92,10 +92,16 @@ pub struct SendRate {
 }
 
 impl SendRate {
-    /// Divides `load` evenly among `clients` writers.
+    /// Returns the share of `load` for one of `clients` writers, who is in `region`. A busy region
+    /// sends enough for its conversations to move within seconds.
     #[must_use]
-    pub fn per_writer(load: &Load, clients: usize) -> Self {
-        let messages_per_s = load.messages_per_s / clients.max(1) as f64;
+    pub fn per_writer(load: &Load, clients: usize, region: wire::RegionId) -> Self {
+        let factor = match load.busy_region {
+            0 => 1.0,
+            busy if busy == region.0 => 6.0,
+            _ => 0.2,
+        };
+        let messages_per_s = factor * load.messages_per_s / clients.max(1) as f64;
         Self { messages_per_s, resend: load.resend, body_bytes: load.body_bytes }
     }
 }

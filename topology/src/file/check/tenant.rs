@@ -59,6 +59,7 @@ pub(super) fn tenant(
         durability: raw.durability?.value,
         home,
         providers: provider.into_iter().collect(),
+        follow_members: raw.follow_members,
         known_members_only: raw.known_members_only,
         directory: raw.directory,
         users_may: raw.users_may.map_or(UsersMay::ALL, UsersMay::from_iter),

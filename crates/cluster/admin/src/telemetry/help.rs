@@ -144,6 +144,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_moderation_reports_total", Counter, Core, &[], "Accepted user reports, including duplicates"),
     ("hearth_moderation_unchecked_total", Counter, Core, &[("reason", Fixed(&["rejected", "classifier", "shed", "timeout"]))], "Messages that passed without a complete check against their tenant's rules, by reason"),
     ("hearth_moderation_verdicts_total", Counter, Core, &[("verdict", Fixed(&["flag", "hold", "delete"]))], "Messages flagged, held or deleted by an automatic rule"),
+    ("hearth_automatic_moves_total", Counter, Core, &[], "Moves that `follow_members` has started"),
     ("hearth_moves_total", Counter, Core, &[], "Conversations moved to another home"),
     ("hearth_mqtt_discarded_total", Counter, Edge, &[], "Rejected MQTT messages whose publisher got no reason code, because it used version 3.1.1 or QoS 0"),
     ("hearth_mqtt_request_seconds", Histogram, Edge, &[("operation", Operations(&MQTT))], "Time to handle MQTT packets from clients"),

@@ -197,7 +197,8 @@ mod the_mover {
     fn frame(slot: u64, departing: &[u8]) -> LogFrame {
         let changes = departing.iter().map(|&unique| {
             let to = Home { generation: 1, shard: shard(1, Durability::MultiRegion) };
-            let event = Event::MovedOut(MovedOut { to, head_seq: 4, tenures: vec![] });
+            let event =
+                Event::MovedOut(MovedOut { to, head_seq: 4, tenures: vec![], followed_ms: None });
             Change { conversation: id(unique), ver: 5, epoch: Epoch(2), ts_ms: NOW, event }
         });
         LogFrame {

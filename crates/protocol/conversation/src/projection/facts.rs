@@ -17,6 +17,9 @@ pub struct FactsRow {
     pub ts_ms: u64,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
+    /// See [`Created::follows_members`](wire::change::Created::follows_members).
+    #[serde(default)]
+    pub follows_members: bool,
 }
 
 impl WholeRow for FactsRow {

@@ -12,6 +12,9 @@ pub struct HomeRow {
     pub location: Location,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
+    /// See [`MovedOut::followed_ms`](wire::change::MovedOut::followed_ms).
+    #[serde(default)]
+    pub followed_ms: Option<u64>,
 }
 
 impl WholeRow for HomeRow {

@@ -64,6 +64,13 @@ pub struct LoadedConversation {
 }
 
 impl LoadedConversation {
+    /// Returns the shard in which the conversation has arrived, if it has moved and is not under way.
+    #[must_use]
+    pub fn arrived_home(&self) -> Option<wire::change::Home> {
+        let location = &self.placement.as_ref()?.location;
+        location.arrived.then_some(location.placement)
+    }
+
     /// Adds a row, ignoring kinds that the sequencer does not need. Returns `None` if this version
     /// cannot decode the row.
     #[must_use]

@@ -67,6 +67,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         name: Some("tea".into()),
         by: user("ann"),
         members: vec![(user("ann"), Role::Owner), (user("bob"), Role::Member)],
+        follows_members: false,
     };
     let changed = MembersChanged {
         by: user("ann"),
@@ -103,9 +104,9 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let starts = vec![(Epoch(2), Slot(40))];
     let tenures = vec![Tenure { shard: shard(3), after, until, ended_ts_ms, starts }];
     let to = Home { generation: 2, shard: shard(4) };
-    let out = MovedOut { to, head_seq: 8, tenures: tenures.clone() };
+    let out = MovedOut { to, head_seq: 8, tenures: tenures.clone(), followed_ms: None };
     let here = Home { generation: 2, shard: shard(3) };
-    let moved = MovedIn { here, from: shard(4), epoch_base: Epoch(6), tenures };
+    let moved = MovedIn { here, from: shard(4), epoch_base: Epoch(6), tenures, followed_ms: None };
     let opaque = Opaque { scheme: "mls".into(), content: vec![3; 9].into() };
     let activity = Activity { conversation, seq: 8, ts_ms: 1_000, until_ms: 2_000 };
     let unknown = Unknown::new(4711, &b"of a newer node"[..]);

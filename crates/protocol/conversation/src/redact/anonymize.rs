@@ -87,7 +87,7 @@ impl<'a> Anonymizer<'a> {
     /// Anonymizes the event of the change `ver`.
     pub(crate) fn event(&mut self, event: &mut Event, ver: u64) {
         match event {
-            Event::Created(Created { by, members, tenant: _, name: _ }) => {
+            Event::Created(Created { by, members, tenant: _, name: _, follows_members: _ }) => {
                 self.id(by);
                 self.list(members);
             }

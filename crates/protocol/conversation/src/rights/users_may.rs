@@ -37,7 +37,7 @@ pub fn check_command(
     match command {
         UserCommand::OpenDirect { .. } => check(listed, Ability::CreateDirect),
         UserCommand::PlaceDirect { shard, .. } => check_if(shard.is_some(), Ability::CreateDirect),
-        UserCommand::CreateGroup { name, members, settings } => {
+        UserCommand::CreateGroup { name, members, settings, .. } => {
             // The edge checks that an archive is encrypted when it chooses the id.
             check_if(!is_archive(name, members.len(), settings), Ability::CreateGroup)?;
             check_if(opens(settings), Ability::Invite)

@@ -275,7 +275,13 @@ fn without_anything(event: &Event) -> Event {
     match event {
         Event::Created(Created { tenant, .. }) => {
             let (tenant, by) = (tenant.clone(), UserId::erased());
-            Event::Created(Created { tenant, name: None, by, members: Vec::new() })
+            Event::Created(Created {
+                tenant,
+                name: None,
+                by,
+                members: Vec::new(),
+                follows_members: false,
+            })
         }
         Event::MovedOut(_) | Event::MovedIn(_) | Event::Closed(_) => event.clone(),
         Event::Message(_)

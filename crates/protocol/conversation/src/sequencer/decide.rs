@@ -136,8 +136,8 @@ impl Conversation {
         }
         match command {
             UserCommand::Send(draft) => self.decide_send(context, caller, draft, stored),
-            UserCommand::CreateGroup { name, members, settings } => {
-                self.decide_group(context, actor, name, members, settings)
+            UserCommand::CreateGroup { name, members, settings, follows_members } => {
+                self.decide_group(context, actor, name, members, settings, follows_members)
             }
             UserCommand::OpenDirect { with } => self.decide_direct(context, actor, with),
             UserCommand::PlaceDirect { with, shard } => {
@@ -381,6 +381,7 @@ impl Conversation {
         name: SmolStr,
         members: Vec<UserId>,
         settings: Vec<Setting>,
+        follows_members: bool,
     ) -> Result<Decision, Refusal> {
         if !self.id.kind.has_roles() {
             return Err(Refusal::new(ErrorCode::BadRequest, "not the id of a group"));
@@ -406,7 +407,13 @@ impl Conversation {
         }
         let name = wire::person::without_padding(&name);
         let by = actor.user.clone();
-        let created = Created { tenant: actor.tenant.clone(), name: Some(name), by, members };
+        let created = Created {
+            tenant: actor.tenant.clone(),
+            name: Some(name),
+            by,
+            members,
+            follows_members,
+        };
         let mut changes = vec![self.new_change(context, 0, Event::Created(created))];
         let configured = self.initial_settings(actor, settings)?;
         changes.extend(configured.map(|event| self.new_change(context, 1, event)));
@@ -490,5 +497,6 @@ pub(super) fn stream_created(actor: &Actor) -> Event {
         name: None,
         by: actor.user.clone(),
         members: vec![(actor.user.clone(), Created::creator_role(ConversationKind::User))],
+        follows_members: false,
     })
 }

@@ -63,7 +63,13 @@ impl Conversation {
         let by = actor.user.clone();
         Ok(self.commit(
             context,
-            Event::Created(Created { tenant: actor.tenant.clone(), name: None, by, members }),
+            Event::Created(Created {
+                tenant: actor.tenant.clone(),
+                name: None,
+                by,
+                members,
+                follows_members: false,
+            }),
         ))
     }
 

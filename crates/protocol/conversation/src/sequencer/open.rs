@@ -34,6 +34,7 @@ impl Conversation {
             name: Some(name),
             by: actor.user.clone(),
             members: Vec::new(),
+            follows_members: true,
         };
         let settings = vec![Setting::JoinPolicy(JoinPolicy::Open), Setting::AutoJoin(true)];
         let configured = self.initial_settings(actor, settings)?;

@@ -1,6 +1,6 @@
 //! Commands that move a conversation out of one shard and into another (M1-M4).
 
-use wire::change::{Event, Home, MovedIn};
+use wire::change::{Change, Event, Home, MovedIn, MovedOut};
 use wire::command::Refusal;
 use wire::{ConversationKind, ErrorCode, ShardId};
 
@@ -36,6 +36,36 @@ impl Conversation {
         Ok(self.commit(context, Event::MovedOut(out)))
     }
 
+    /// Returns whether neither the creator nor an operator has chosen the home. The creator of a
+    /// direct conversation never has.
+    #[must_use]
+    pub fn follows_members(&self) -> bool {
+        if self.location.placement.generation > 0 {
+            return self.followed_ms.is_some();
+        }
+        let is_direct = self.id.kind == ConversationKind::Direct;
+        self.facts.as_ref().is_some_and(|facts| facts.follows_members || is_direct)
+    }
+
+    /// Returns the time of the last move in Unix milliseconds, if it was automatic.
+    #[must_use]
+    pub fn followed_ms(&self) -> Option<u64> {
+        self.followed_ms
+    }
+
+    /// Returns the change that starts an automatic move, or `None` if the conversation cannot move.
+    /// The caller checks [`Conversation::follows_members`].
+    #[must_use]
+    pub fn follow(&self, context: DecisionContext<'_>, to: ShardId) -> Option<Change> {
+        if self.is_closed || context.has_forks || !self.location.serves(context.shard) {
+            return None;
+        }
+        let epoch = self.visible_epoch(context);
+        let out = self.location.move_out(context, epoch, to, self.head_seq).ok()?;
+        let out = MovedOut { followed_ms: Some(context.now_ms), ..out };
+        Some(self.new_change(context, 0, Event::MovedOut(out)))
+    }
+
     /// Decides a transfer offer. The in-memory state is conclusive only if it shows that the
     /// transfer was already accepted.
     pub(super) fn decide_accept_transfer(&self, n: u64) -> Decision {
@@ -68,6 +98,7 @@ impl Conversation {
             from: offer.from,
             epoch_base: self.location.epoch_base,
             tenures: self.location.tenures.clone(),
+            followed_ms: self.followed_ms,
         };
         let mut change = self.new_change(context, 0, Event::MovedIn(moved));
         // Keep the timestamp later than every timestamp assigned by the previous owner.

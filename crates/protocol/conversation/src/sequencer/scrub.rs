@@ -176,7 +176,7 @@ impl Conversation {
             }
         }
         if let Some(row) = rewritten.facts {
-            self.facts = Some(Facts { tenant: row.tenant, name: row.name, by: row.by });
+            self.facts = Some(Facts::from(row));
         }
         rewritten.invites.iter().for_each(|row| self.invites.apply(&row.invite));
         rewritten.listed.iter().for_each(|row| self.directory.insert(&row.listed));

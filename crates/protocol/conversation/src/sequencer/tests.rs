@@ -309,6 +309,7 @@ fn rows_of(conversation: &Conversation) -> LoadedConversation {
             by: facts.by.clone(),
             ts_ms: NOW,
             at: AT,
+            follows_members: false,
         }),
         head: Some(HeadRow {
             conversation: id,

@@ -90,6 +90,7 @@ impl Conversation {
             settings: self.settings.list(),
             pins: self.pins.clone(),
             first_seq: self.first_seq,
+            follows_members: self.follows_members(),
         }
     }
 

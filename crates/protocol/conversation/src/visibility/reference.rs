@@ -73,8 +73,13 @@ fn label(sight: Sight) -> &'static str {
 fn examples(newcomer: &UserId) -> Vec<(&'static str, Change)> {
     let tenant = TenantId::new("demo").unwrap();
     let as_admin = || vec![(user("ann"), Role::Admin)];
-    let created =
-        Created { tenant: tenant.clone(), name: None, by: user("ann"), members: as_admin() };
+    let created = Created {
+        tenant: tenant.clone(),
+        name: None,
+        by: user("ann"),
+        members: as_admin(),
+        follows_members: false,
+    };
     let recovered = Message { withheld_from: withheld::add(None, &[newcomer]), ..message(7) };
     let settings = SettingsChanged { by: user("ann"), settings: Vec::new(), recovered_from: None };
     let invites = InvitesChanged { by: user("ann"), invites: Vec::new(), revokes_all: true };

@@ -18,6 +18,9 @@ pub struct Created {
     pub by: UserId,
     /// All members with their roles, the creator included, sorted by user id.
     pub members: Vec<(UserId, Role)>,
+    /// Whether nobody chose the home of this group. Release 0.2.0 did not record that.
+    #[serde(default)]
+    pub follows_members: bool,
 }
 
 crate::record!(Created);

@@ -26,6 +26,9 @@ pub struct MovedOut {
     /// in which the outcome of a send may still be looked up. Only set for single-region
     /// conversations, because multi-region shards never fork.
     pub tenures: Vec<Tenure>,
+    /// The time of an automatic move, in Unix milliseconds. `None` for an operator's move.
+    #[serde(default)]
+    pub followed_ms: Option<u64>,
 }
 
 /// See [`Event::MovedIn`](super::Event::MovedIn).
@@ -42,6 +45,9 @@ pub struct MovedIn {
     pub epoch_base: Epoch,
     /// See [`MovedOut::tenures`].
     pub tenures: Vec<Tenure>,
+    /// See [`MovedOut::followed_ms`].
+    #[serde(default)]
+    pub followed_ms: Option<u64>,
 }
 
 /// A period that a conversation spent in one shard, and the part of that shard's log that is valid.

@@ -26,6 +26,10 @@ pub struct GroupPayload {
     pub zone: String,
     /// The conversation's home region.
     pub home_region: String,
+    /// Whether the home was chosen by `home_region`, the tenant's `home` or an operator's move. If
+    /// not, the conversation may move to the region that serves its senders best.
+    #[serde(default)]
+    pub home_pinned: bool,
     /// The region that currently serves the conversation.
     pub acting_region: String,
     /// The durability class of its messages.

@@ -65,6 +65,9 @@ pub struct View {
     /// The messages before this `seq` have expired.
     #[serde(default)]
     pub first_seq: u64,
+    /// Whether neither its creator nor an operator has chosen the conversation's home.
+    #[serde(default)]
+    pub follows_members: bool,
 }
 
 impl View {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::answer::PersonView;
+use crate::change::Home;
 use crate::ids::{ConversationId, Epoch};
 
 /// What a region has stored of a user's stream and conversations. All of it is committed, but it may
@@ -34,6 +35,8 @@ pub struct StoredPosition {
     pub joined_seq: u64,
     /// The `ver` and epoch of the latest stored change, if there is one.
     pub head: Option<(u64, Epoch)>,
+    /// The shard in which the conversation has last arrived, if it has moved.
+    pub home: Option<Home>,
 }
 
 crate::record!(Positions, StoredPosition);

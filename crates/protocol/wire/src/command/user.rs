@@ -20,6 +20,8 @@ pub enum UserCommand {
         members: Vec<UserId>,
         /// Initial settings, which are committed together with the creation.
         settings: Vec<Setting>,
+        /// Whether nobody chose the home, so that the group may move towards its senders.
+        follows_members: bool,
     },
     /// Creates or returns the direct conversation between the actor and another user.
     OpenDirect {
@@ -213,13 +215,18 @@ impl UserCommand {
     /// Returns the command that creates a group with default settings.
     #[must_use]
     pub fn create_group(name: &str, members: Vec<UserId>) -> Self {
-        Self::CreateGroup { name: name.into(), members, settings: Vec::new() }
+        Self::CreateGroup {
+            name: name.into(),
+            members,
+            settings: Vec::new(),
+            follows_members: false,
+        }
     }
 
     pub(super) fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
-            Self::CreateGroup { name, members, settings } => {
-                pack(1, &(name, members, settings), out)
+            Self::CreateGroup { name, members, settings, follows_members } => {
+                pack(1, &(name, members, settings, follows_members), out)
             }
             Self::OpenDirect { with } => pack(2, with, out),
             Self::PlaceDirect { with, shard } => pack(8, &(with, shard), out),
@@ -264,7 +271,7 @@ impl UserCommand {
         Ok(Some(match kind {
             1 => {
                 let (name, members, settings) = fields.fields()?;
-                Self::CreateGroup { name, members, settings }
+                Self::CreateGroup { name, members, settings, follows_members: fields.optional()? }
             }
             2 => Self::OpenDirect { with: fields.fields()? },
             8 => {

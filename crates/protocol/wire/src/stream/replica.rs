@@ -51,6 +51,15 @@ pub enum ToReplica {
         /// The conversations that the user has left since this Unix time are listed too.
         left_after_ms: u64,
     },
+    /// Asks where a conversation has moved. The response is [`Answer::Moving`](crate::command::Answer::Moving).
+    Locate {
+        /// The request id, unique on the stream and echoed in the reply.
+        rid: u64,
+        /// A user of the conversation's tenant.
+        reader: Actor,
+        /// The conversation.
+        conversation: ConversationId,
+    },
     /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this.
     Subscribe,
     /// Asks for the announcements that were [paused](Announcement::Paused).
@@ -141,5 +150,6 @@ kinds! {
     152 => Subscribe,
     157 => Resume,
     158 => Positions { rid, reader, left_after_ms },
+    159 => Locate { rid, reader, conversation },
     UNSUPPORTED => Unsupported { kind },
 }

@@ -72,8 +72,13 @@ fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
 fn frames_for_positions_are_stable_and_tolerate_newer_fields() {
     let conversation = samples::conversation();
     let request = ToReplica::Positions { rid: 1, reader: samples::actor(), left_after_ms: 9 };
-    let stored =
-        StoredPosition { conversation, at_ver: 5, joined_seq: 3, head: Some((300, Epoch(7))) };
+    let stored = StoredPosition {
+        conversation,
+        at_ver: 5,
+        joined_seq: 3,
+        head: Some((300, Epoch(7))),
+        home: None,
+    };
     let positions = Positions {
         stream_ver: 12,
         conversations: vec![stored],

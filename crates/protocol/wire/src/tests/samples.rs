@@ -141,7 +141,7 @@ pub(super) fn full_draft() -> Draft {
 pub(super) fn created() -> Created {
     let members = vec![(user("ann"), Role::Owner), (user("bob"), Role::Member)];
     let tenant = TenantId::new("demo").unwrap();
-    Created { tenant, name: Some("tea".into()), by: user("ann"), members }
+    Created { tenant, name: Some("tea".into()), by: user("ann"), members, follows_members: false }
 }
 
 pub(super) fn members_changed() -> MembersChanged {
@@ -315,11 +315,17 @@ pub(super) fn tenure() -> Tenure {
 }
 
 pub(super) fn moved_out() -> MovedOut {
-    MovedOut { to: home(), head_seq: 8, tenures: vec![tenure()] }
+    MovedOut { to: home(), head_seq: 8, tenures: vec![tenure()], followed_ms: None }
 }
 
 pub(super) fn moved_in() -> MovedIn {
-    MovedIn { here: home(), from: shard(), epoch_base: Epoch(6), tenures: vec![tenure()] }
+    MovedIn {
+        here: home(),
+        from: shard(),
+        epoch_base: Epoch(6),
+        tenures: vec![tenure()],
+        followed_ms: None,
+    }
 }
 
 pub(super) fn change(event: Event) -> Change {
@@ -502,6 +508,7 @@ pub(super) fn view() -> View {
         head_ver: 9,
         members: vec![member()],
         members_next: Some(user("ann")),
+        follows_members: true,
         member_count: 2,
         settings: settings(),
         pins: vec![3, 8],

@@ -136,7 +136,7 @@ impl Layer for WritesDuringCut {
 #[tokio::test]
 async fn a_cut_has_the_cause_of_a_move_or_an_inbox_entry_despite_clock_skew_but_nothing_later() {
     let (here, epoch_base) = (Home { generation: 1, shard: REMOTE }, Epoch(1));
-    let arrived = MovedIn { here, from: SHARD, epoch_base, tenures: vec![] };
+    let arrived = MovedIn { here, from: SHARD, epoch_base, tenures: vec![], followed_ms: None };
     let since = StreamPosition { epoch: Epoch(1), ver: 4 * PER_FRAME };
     let joined =
         Joined { conversation: group(SHARD), name: None, joined_seq: 0, at_ver: since.ver, since };

@@ -110,7 +110,13 @@ mod tests {
 
     fn creation() -> Change {
         let (tenant, by) = (TenantId::new("shop").unwrap(), UserId::app());
-        change(Event::Created(Created { tenant, name: None, by, members: Vec::new() }))
+        change(Event::Created(Created {
+            tenant,
+            name: None,
+            by,
+            members: Vec::new(),
+            follows_members: false,
+        }))
     }
 
     async fn start_term(store: &dyn Store, epoch: u64, start: u64, checkpoint: u64) {

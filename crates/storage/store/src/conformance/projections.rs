@@ -43,7 +43,13 @@ pub(super) fn user(name: &str) -> UserId {
 pub(super) fn created(members: &[&str]) -> Event {
     let members = members.iter().map(|name| (user(name), Role::Member)).collect();
     let tenant = TenantId::new("demo").expect("valid tenant id");
-    Event::Created(Created { tenant, name: Some("tea".into()), by: user("ann"), members })
+    Event::Created(Created {
+        tenant,
+        name: Some("tea".into()),
+        by: user("ann"),
+        members,
+        follows_members: false,
+    })
 }
 
 pub(super) fn message(seq: u64, sender: &str, body: &str) -> Event {
@@ -414,8 +420,14 @@ async fn rows_from_two_shards_are_ordered_by_conversation_epoch(fixture: &Fixtur
         let in_epoch = change(id, ver, event).into_change();
         Recorded::from(Change { epoch: Epoch(epoch), ..in_epoch })
     };
-    let out = MovedOut { to: target, head_seq: 0, tenures: vec![] };
-    let moved = MovedIn { here: target, from: origin, epoch_base: Epoch(7), tenures: vec![] };
+    let out = MovedOut { to: target, head_seq: 0, tenures: vec![], followed_ms: None };
+    let moved = MovedIn {
+        here: target,
+        from: origin,
+        epoch_base: Epoch(7),
+        tenures: vec![],
+        followed_ms: None,
+    };
     put(
         &*fixture.store(1),
         origin,
@@ -465,7 +477,7 @@ async fn a_scan_finds_native_and_moved_conversations(fixture: &Fixture<'_>) {
         // Two conversations in another shard: one stays there, and one moves to a third shard.
         let [stays, leaves] = [1, 2].map(|n| conversation(other, n, ConversationKind::Group));
         let to = Home { generation: 1, shard: ShardId { n: 999, ..other } };
-        let out = Event::MovedOut(MovedOut { to, head_seq: 0, tenures: vec![] });
+        let out = Event::MovedOut(MovedOut { to, head_seq: 0, tenures: vec![], followed_ms: None });
         let changes = [
             change(stays, 1, created(&["ann"])),
             change(leaves, 1, created(&["ann"])),

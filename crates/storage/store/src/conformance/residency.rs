@@ -39,6 +39,7 @@ async fn a_zones_bytes_are_only_in_its_regions(fixture: &Fixture<'_>) {
             by: UserId::new("ann").expect("valid user id"),
             ts_ms: 1,
             at: at(1, 0),
+            follows_members: false,
         };
         let row = StampedRow::new(&facts, at(1, 0));
         store.project(shard, vec![row]).await.expect("projected");

@@ -202,6 +202,7 @@ fn the_id_that_mentions_everyone_cannot_be_a_member() {
 fn a_group_is_created_with_its_settings_or_not_at_all() {
     let mut group = Conversation::empty(id(ConversationKind::Group, [7; 16]));
     let create = |setting| UserCommand::CreateGroup {
+        follows_members: false,
         name: "tea".into(),
         members: Vec::new(),
         settings: vec![setting],

@@ -132,6 +132,7 @@ impl State {
             name: Some("tea".into()),
             by: ann().user,
             members: vec![(ann().user, Role::Owner)],
+            follows_members: false,
         };
         let epoch = Epoch(EPOCHS[0]);
         let change = Change {

@@ -288,6 +288,7 @@ impl World {
             from: offer.from,
             epoch_base: conversation.last_epoch(),
             tenures: conversation.location().tenures.clone(),
+            followed_ms: None,
         };
         let change = Change {
             conversation: offer.conversation,

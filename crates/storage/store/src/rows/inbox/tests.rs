@@ -148,7 +148,7 @@ async fn requests_with(kind: ConversationKind, missing: &[Kind], mentions: Vec<U
     };
     let settings = vec![Setting::AvatarMediaId("picture".into())];
     let events = [
-        Event::Created(Created { tenant, name: None, by, members }),
+        Event::Created(Created { tenant, name: None, by, members, follows_members: false }),
         Event::Message(message),
         Event::SettingsChanged(SettingsChanged { by: ann.clone(), settings, recovered_from: None }),
     ];
@@ -194,7 +194,13 @@ async fn thread_cost(users: u32, members: u32) -> (usize, u32, usize) {
     let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
     let (tenant, epoch) = (TenantId::new("t").unwrap(), Epoch(1));
     let members = (0..=members).map(|n| (user(n), Role::Member)).collect();
-    let mut events = vec![Event::Created(Created { tenant, name: None, by: user(0), members })];
+    let mut events = vec![Event::Created(Created {
+        tenant,
+        name: None,
+        by: user(0),
+        members,
+        follows_members: false,
+    })];
     for n in 0..=users {
         let thread = (n > 0).then_some(1);
         events.push(Event::Message(Message {

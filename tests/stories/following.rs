@@ -1,0 +1,89 @@
+//! Tests that a conversation moves towards its senders unless somebody has chosen its home.
+
+use hearth_stories::eventually;
+use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::user::User;
+use serde_json::{Value, json};
+
+/// The number of messages within which a conversation must have moved.
+const MESSAGES: usize = 50;
+
+async fn chat(user: &User, id: &str) {
+    for _ in 0..MESSAGES {
+        user.send(id, "hi").await;
+    }
+}
+
+async fn home(user: &User, id: &str) -> (Value, Value) {
+    let mut group = user.get(&format!("/v1/groups/{id}")).await;
+    (group["home_region"].take(), group["home_pinned"].take())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_conversation_follows_its_senders_unless_its_home_was_chosen() {
+    let tenant = |name: &str, setting: &str| {
+        format!("[[tenant]]\nname = '{name}'\nzone = 'global'\ndurability = 'region'\n{setting}\n")
+    };
+    let tenants = tenant("off", "follow_members = false") + &tenant("fixed", "home = 'ap-south'");
+    let mut mesh = Mesh::in_world(&(small_world() + &tenants));
+    let users = |mesh: &Mesh, tenant| {
+        (User::new(mesh, "ap-south", tenant, "ann"), User::new(mesh, "us-east", tenant, "bob"))
+    };
+    let group = |fields: Value| {
+        let mut request = json!({"name": "tea", "members": ["bob"]});
+        request.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        request
+    };
+    let (ann, bob) = users(&mesh, "demo");
+    let free = [
+        ann.create_group(group(json!({}))).await,
+        ann.create_group(group(json!({"durability": "region"}))).await,
+        ann.direct("bob").await,
+    ];
+    let chosen = ann.create_group(group(json!({"home_region": "ap-south"}))).await;
+    let moved = bob.create_group(group(json!({}))).await;
+    mesh.run_ok(&["conversation", "move", &moved, "--to", "ap-south"]);
+    let mut staying = vec![("demo", chosen, true), ("demo", moved, true)];
+    for (tenant, is_pinned) in [("off", false), ("fixed", true)] {
+        let id = users(&mesh, tenant).0.create_group(group(json!({}))).await;
+        staying.push((tenant, id, is_pinned));
+    }
+
+    // Ann's edge watches none of them.
+    bob.until_joined(&free[2]).await;
+    let mut socket = bob.connect().await;
+    for (tenant, id, _) in &staying {
+        chat(&users(&mesh, tenant).1, id).await;
+    }
+    for id in &free {
+        chat(&bob, id).await;
+        let is_move = |event: &Value| {
+            event["conversation_id"] == *id && event["payload"]["home_region"] == "us-east"
+        };
+        assert_eq!(socket.next_where("the move", is_move).await["type"], "conversation.updated");
+    }
+    // The conversations have just moved, so they do not follow Ann back.
+    for id in &free {
+        chat(&ann, id).await;
+    }
+    assert_eq!(mesh.counter("hearth_automatic_moves_total").await, 3);
+
+    mesh.stop();
+    mesh.start_adding(&["--wan"]);
+    for (tenant, id, is_pinned) in &staying {
+        assert_eq!(home(&users(&mesh, tenant).1, id).await, (json!("ap-south"), json!(is_pinned)));
+    }
+
+    // No edge remembers the moves. They find the new home although the old one cannot redirect them,
+    // and nothing takes over a single-region shard.
+    let ann = User::new(&mesh, "eu-west", "demo", "ann");
+    eventually("a local inbox", || async {
+        (ann.status("GET", "/v1/inbox", json!(null)).await == 200).then_some(())
+    })
+    .await;
+    mesh.run_ok(&["region", "kill", "ap-south"]);
+    assert_eq!(home(&ann, &free[1]).await, (json!("us-east"), json!(false)));
+    let mut socket = users(&mesh, "demo").1.connect().await;
+    ann.send(&free[1], "found").await;
+    socket.next_where("the message", |event| event["payload"]["body"] == "found").await;
+}
