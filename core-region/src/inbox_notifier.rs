@@ -119,6 +119,11 @@ impl Consumer for InboxNotifier {
         "notes"
     }
 
+    /// A block can wait for hours if its direct conversation is in a lost region.
+    fn may_run_ahead(&self) -> bool {
+        true
+    }
+
     async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,

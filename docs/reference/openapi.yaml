@@ -3787,7 +3787,7 @@ components:
     GroupPayload:
       type: "object"
       description: "A conversation of any kind, as seen by its members."
-      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "first_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "auto_join", "history_visibility", "frozen", "pins"]
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "home_pinned", "acting_region", "durability", "epoch", "head_seq", "first_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "auto_join", "history_visibility", "frozen", "pins"]
       additionalProperties: true
       properties:
         acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
@@ -3802,6 +3802,7 @@ components:
         frozen: {"type": "boolean", "description": "Whether only `app:` can change the conversation."}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
         history_visibility: {"$ref": "#/components/schemas/HistoryVisibility", "description": "Whether members can see the messages from before they joined."}
+        home_pinned: {"type": "boolean", "description": "Whether the home was chosen by `home_region`, the tenant's `home` or an operator's move. If not, the conversation may move to the region that serves its senders best."}
         home_region: {"type": "string", "description": "The conversation's home region."}
         join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
@@ -3815,7 +3816,7 @@ components:
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "frozen": false, "head_seq": 42, "history_visibility": "all", "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "frozen": false, "head_seq": 42, "history_visibility": "all", "home_pinned": true, "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
     GroupsResponse:
       type: "object"
       description: "Response to `GET /v1/groups`."

@@ -3,10 +3,11 @@
 use wire::command::{Answer, Query, UserCommand};
 use wire::person::ProfileChange;
 use wire::version::{Feature, Features};
-use wire::{ConversationId, ErrorCode};
+use wire::{ConversationId, Durability, ErrorCode, RegionId, ShardId};
 
 use super::edge::{actor, send, user};
-use super::harness::{DEADLINE, Harness, ONE, eventually, node};
+use super::harness::{DEADLINE, Harness, ONE, THREE, eventually, node};
+use super::notes::wait_for_inbox;
 
 /// This must work without an edge, because the edge that received the block may have crashed.
 #[tokio::test(start_paused = true)]
@@ -82,4 +83,27 @@ async fn a_direct_conversation_is_placed_only_when_every_node_can_find_it() {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         n += 1;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_block_that_waits_for_a_lost_region_delays_no_other_notes() {
+    let mut harness = Harness::start(THREE).await;
+    let ann = actor("demo", "ann");
+    let stream = harness.world.user_stream_id(&ann.tenant, &ann.user).unwrap();
+    let edge = harness.edge(&node(&format!("r{}/edge/1", stream.shard.home.0)));
+    let record = edge.world.direct_id(&ann.tenant, &ann.user, &user("bob")).unwrap();
+    let home = RegionId(stream.shard.home.0 % 3 + 1);
+    let lost = ShardId { home, durability: Durability::Region, ..stream.shard };
+    let place = UserCommand::PlaceDirect { with: user("bob"), shard: Some(lost) };
+    edge.request(&ann, record, place).await.unwrap();
+    harness.kill(&harness.owner(&lost).await);
+
+    let block = UserCommand::Block { user: user("bob"), active: true, since: None };
+    edge.request(&ann, stream, block).await.unwrap();
+    for _ in 0..consumer::runner::FRAMES_OPEN_DEFAULT {
+        edge.create(&ann, edge.group_in(stream.shard), &[]).await;
+    }
+    let id = edge.group_in(stream.shard);
+    edge.create(&ann, id, &["cem"]).await;
+    wait_for_inbox(&edge, "demo", "cem", id, true).await;
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use conversation::{consent, people};
+use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::StatusCode;
 use serde::Deserialize;
@@ -259,17 +260,22 @@ async fn set_blocked(
     else {
         return Err(internal().into());
     };
-    if let Some(direct) = shared.env.world.direct_id(&actor.tenant, &actor.user, &user)
-        && since.is_some()
-    {
-        for record in [direct, direct.encrypted()] {
-            let answer = shared.route.command(record, actor.clone(), command(since)).await?;
-            if let Answer::Direct { conversation, .. } = answer {
-                shared.route.command(conversation, actor.clone(), command(since)).await?;
-            }
-        }
-    }
-    update_presence_privacy(shared, &actor, &*person(shared, &actor, actor.user.clone()).await?);
+    let notify = async |record| {
+        let answer = shared.route.command(record, actor.clone(), command(since)).await?;
+        let Answer::Direct { conversation, .. } = answer else { return Ok(answer) };
+        shared.route.command(conversation, actor.clone(), command(since)).await
+    };
+    let direct = shared.env.world.direct_id(&actor.tenant, &actor.user, &user);
+    let records = direct.filter(|_| since.is_some()).map(|direct| [direct, direct.encrypted()]);
+    let update_presence = async {
+        let person = person(shared, &actor, actor.user.clone()).await;
+        person.map(|person| update_presence_privacy(shared, &actor, &person))
+    };
+    // A conversation whose region is down must not keep the block from the rest.
+    let (notified, updated) =
+        join(join_all(records.into_iter().flatten().map(notify)), update_presence).await;
+    notified.into_iter().try_for_each(|answer| answer.map(drop))?;
+    updated?;
     Ok(StatusCode::NO_CONTENT)
 }
 

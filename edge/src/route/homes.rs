@@ -50,9 +50,12 @@ impl Homes {
 
     /// Evicts all entries except those of watched conversations that have moved.
     pub(super) fn evict_unwatched(&self, is_watched: impl Fn(&ConversationId, &ShardId) -> bool) {
-        self.moved.write().retain(|conversation, home| {
+        // Whoever holds the lock of the watches may read this cache, so it is not locked meanwhile.
+        let mut kept = self.moved.read().clone();
+        kept.retain(|conversation, home| {
             home.generation > 0 && is_watched(conversation, &home.shard)
         });
+        *self.moved.write() = kept;
     }
 
     pub(super) fn len(&self) -> usize {

@@ -2444,6 +2444,7 @@ export interface components {
          *       "frozen": false,
          *       "head_seq": 42,
          *       "history_visibility": "all",
+         *       "home_pinned": true,
          *       "home_region": "us-east",
          *       "join_policy": "invite",
          *       "kind": "group",
@@ -2494,6 +2495,8 @@ export interface components {
             head_seq: number;
             /** @description Whether members can see the messages from before they joined. */
             history_visibility: components["schemas"]["HistoryVisibility"];
+            /** @description Whether the home was chosen by `home_region`, the tenant's `home` or an operator's move. If not, the conversation may move to the region that serves its senders best. */
+            home_pinned: boolean;
             /** @description The conversation's home region. */
             home_region: string;
             /** @description The join policy. */

@@ -419,14 +419,13 @@ impl Mesh {
     }
 
     /// Returns a node that does not support `feature`, checking this node and all connected peers.
+    /// A core also counts while it is unreachable, because it may return and own shards.
     #[must_use]
     pub fn node_without(&self, feature: Feature) -> Option<NodeId> {
         if !self.features().has(feature) {
             return Some(self.node().clone());
         }
-        let links = self.ctx().peers.links();
-        let lacks = links.iter().find(|link| !link.features.has(feature));
-        lacks.map(|link| link.peer.clone())
+        self.ctx().peers.peer_without(feature)
     }
 
     /// Returns whether `node` is known not to support `feature`. This is only known for this node

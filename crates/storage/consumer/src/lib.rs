@@ -53,6 +53,12 @@ pub trait Consumer: Send {
         true
     }
 
+    /// Returns whether the consumer may pass an unfinished frame by any number of finished ones. The
+    /// next owner repeats them all, so their effects must be idempotent.
+    fn may_run_ahead(&self) -> bool {
+        false
+    }
+
     /// Called once before the first frame, even if no frame follows. Resumes any work that the
     /// consumer tracks outside the log.
     fn begin(&mut self, _context: &ConsumerContext) {}

@@ -3,7 +3,7 @@
 //! cursor after a backoff. An unreadable row also blocks the consumer, because skipping it would
 //! silently lose its effects.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -174,8 +174,8 @@ impl Runner {
         *done = tail.cursor();
         let mut work = ActiveConsumer {
             runner: self,
+            window: Window { may_run_ahead: consumer.may_run_ahead(), ..Window::default() },
             consumer,
-            window: Window::default(),
             cursor: done,
             failed_at,
             tick: tokio::time::interval(LAG_INTERVAL),
@@ -318,42 +318,41 @@ impl ActiveConsumer<'_> {
 
 type Outcome = Result<(), ConsumerError>;
 
-/// The frames with outstanding work, oldest first.
+/// The frames with outstanding work.
 #[derive(Default)]
 struct Window {
-    /// For each frame, the cursor before it and whether it is finished.
-    frames: VecDeque<(Position, bool)>,
-    /// The sequence number of the first entry in `frames`.
-    first: u64,
+    /// The cursor before each unfinished frame, by its sequence number.
+    unfinished: BTreeMap<u64, Position>,
+    next_number: u64,
+    /// See [`Consumer::may_run_ahead`].
+    may_run_ahead: bool,
     running: FuturesUnordered<BoxFuture<'static, (u64, Outcome)>>,
 }
 
 impl Window {
+    /// Returns the number of frames that count towards the limit.
     fn len(&self) -> usize {
-        self.frames.len()
+        match self.unfinished.keys().next() {
+            Some(first) if !self.may_run_ahead => (self.next_number - first) as usize,
+            Some(_) | None => self.unfinished.len(),
+        }
     }
 
     /// Returns the cursor before the first unfinished frame.
     fn first(&self) -> Option<Position> {
-        self.frames.front().map(|(before, _)| *before)
+        self.unfinished.values().next().copied()
     }
 
     fn push(&mut self, before: Position, done: BoxFuture<'static, Outcome>) {
-        let number = self.first + self.frames.len() as u64;
-        self.frames.push_back((before, false));
+        let number = self.next_number;
+        self.next_number += 1;
+        self.unfinished.insert(number, before);
         self.running.push(Box::pin(async move { (number, done.await) }));
     }
 
     fn complete(&mut self, number: u64, outcome: Outcome) -> Outcome {
         outcome?;
-        let index = usize::try_from(number - self.first).unwrap_or(usize::MAX);
-        if let Some((_, is_done)) = self.frames.get_mut(index) {
-            *is_done = true;
-        }
-        while self.frames.front().is_some_and(|(_, is_done)| *is_done) {
-            self.frames.pop_front();
-            self.first += 1;
-        }
+        self.unfinished.remove(&number);
         Ok(())
     }
 }

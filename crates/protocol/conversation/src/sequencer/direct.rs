@@ -68,6 +68,7 @@ impl Conversation {
                 name: None,
                 by,
                 members,
+                // The kind implies it, also for the direct conversations of release 0.2.0.
                 follows_members: false,
             }),
         ))
