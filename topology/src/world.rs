@@ -162,7 +162,7 @@ pub struct Tenant {
     pub zone: ZoneId,
     /// Default durability class of the tenant's new groups.
     pub durability: Durability,
-    /// Home region of new groups. If `None`, a group's home is its creator's region.
+    /// Home region of new conversations. If `None`, it is the region that is nearest to the creator.
     pub home: Option<RegionId>,
     /// The issuers of its users' tokens. If empty, only the development key of a local mesh is
     /// accepted.

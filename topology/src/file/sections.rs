@@ -114,7 +114,7 @@ section! {
         /// Default durability class of new conversations: "region" or "multi-region". Existing ones keep
         /// theirs. Inboxes and settings have the zone's strongest class.
         durability: Option<Located<Durability>> = required(r#""multi-region""#),
-        /// Home region of new groups. Defaults to the region of the user who creates the group.
+        /// Home region of new conversations. Defaults to the zone's region that is nearest to the creator.
         home: Option<Text> = optional(r#""eu-west""#),
         /// Whether a conversation whose home nobody chose moves to the region that serves its recent
         /// senders best. It has no effect if `home` is set.

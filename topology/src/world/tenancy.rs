@@ -18,7 +18,7 @@ pub struct Tenancy {
     pub zone: ZoneId,
     /// Default durability class of the tenant's new groups.
     pub durability: Durability,
-    /// Home region of new groups. If `None`, a group's home is its creator's region.
+    /// Home region of new conversations. If `None`, it is the region that is nearest to the creator.
     pub home: Option<RegionId>,
     /// See [`Tenant::follow_members`].
     pub follow_members: bool,
