@@ -87,3 +87,31 @@ async fn a_conversation_follows_its_senders_unless_its_home_was_chosen() {
     ann.send(&free[1], "found").await;
     socket.next_where("the message", |event| event["payload"]["body"] == "found").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_depends_on_a_lost_region_that_a_conversation_has_left_or_would_get() {
+    let additions = "[[tenant]]\nname = 'local'\nzone = 'global'\ndurability = 'region'\n\
+                     [[region]]\nid = 9\nname = 'goa'\nlat = 15.5\nlon = 73.8\ncores = 0\n";
+    let mesh = Mesh::in_world(&(small_world() + additions));
+    let user = |name, region| User::new(&mesh, region, "local", name);
+    let (ann, bob) = (user("ann", "ap-south"), user("bob", "eu-west"));
+    let (direct, group) = (ann.direct("bob").await, ann.group(&["bob"]).await);
+    let hooks = format!("/v1/conversations/{group}/hooks");
+    let hook = ann.request_ok("POST", &hooks, json!({"name": "CI"})).await["url"].take();
+    for id in [&direct, &group] {
+        // Bob's edge learns the original home.
+        bob.send(id, "hi").await;
+        mesh.run_ok(&["conversation", "move", id, "--to", "us-east"]);
+    }
+    mesh.run_ok(&["region", "kill", "ap-south"]);
+
+    let path = hook.as_str().unwrap().strip_prefix(&ann.edge).unwrap();
+    bob.request_ok("POST", path, json!({"body": "from a service"})).await;
+    bob.send(&group, "from an edge").await;
+    bob.request_ok("PUT", "/v1/blocks/ann", Value::Null).await;
+    assert_eq!(user("ann", "us-east").try_send(&direct).await, "blocked");
+    let cem = user("cem", "goa");
+    for id in [cem.direct("bob").await, cem.group(&[]).await] {
+        assert_eq!(home(&cem, &id).await.0, "eu-west");
+    }
+}

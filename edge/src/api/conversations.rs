@@ -126,9 +126,9 @@ pub(super) fn new_group<'a>(
     let kind = request.kind.unwrap_or(ConversationKind::Group);
     check_kind(kind)?;
     check_encryption(shared, &user.actor, kind, request.encryption)?;
-    let home = choose_home(shared, user, request.home_region.as_deref())?;
     let default = shared.env.world.tenancy(&user.actor.tenant).map(|tenant| tenant.durability);
     let durability = request.durability.or(default).unwrap_or(wire::Durability::Region);
+    let home = choose_home(shared, user, request.home_region.as_deref(), durability)?;
     let is_encrypted = request.encryption.is_some();
     Ok((NewGroup { creator: &user.actor, key, kind, durability, is_encrypted }, home))
 }
@@ -178,10 +178,15 @@ pub(super) fn charge_added_members(
 
 /// Returns the home region of a new group: the requested one, or the tenant's default for this
 /// edge.
-fn choose_home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<RegionId, Refused> {
+fn choose_home(
+    shared: &Shared,
+    user: &User,
+    requested: Option<&str>,
+    durability: wire::Durability,
+) -> Result<RegionId, Refused> {
     let tenant = &user.actor.tenant;
     let Some(requested) = requested else {
-        let home = shared.env.world.default_home(tenant, shared.env.node.region);
+        let home = shared.env.world.default_home(tenant, shared.route.origin(tenant, durability));
         return home.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"));
     };
     let region = shared.env.world.region_by_name(requested);

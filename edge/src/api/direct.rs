@@ -123,7 +123,9 @@ impl Pair<'_> {
     /// Returns `None` if a new conversation must be created in the record's own shard.
     fn wanted_shard(&self) -> Option<ShardId> {
         let env = &self.shared.env;
-        let shard = env.world.new_direct_shard(&self.actor.tenant, env.node.region, self.record)?;
+        let tenant = &self.actor.tenant;
+        let origin = self.shared.route.origin(tenant, env.world.tenancy(tenant)?.durability);
+        let shard = env.world.new_direct_shard(tenant, origin, self.record)?;
         let is_supported = env.mesh.node_without(Feature::DirectHomes).is_none();
         (is_supported && shard != self.record.shard).then_some(shard)
     }

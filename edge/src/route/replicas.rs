@@ -9,7 +9,7 @@ use topology::placement::{self, LiveNodes};
 use wire::change::Home;
 use wire::command::{Answer, UserCommand};
 use wire::stream::{FromOwner, Purpose, ToReplica};
-use wire::{ConversationId, Durability, NodeId, NodeRole, RegionId, ShardId, ZoneId};
+use wire::{ConversationId, Durability, NodeId, NodeRole, RegionId, ShardId, TenantId, ZoneId};
 
 use super::feed::{Feed, Watches as _};
 use super::{OwnerRequest, Route};
@@ -40,15 +40,29 @@ impl<F: Feed> Route<F> {
         if shard.durability == Durability::Region && shard != conversation.shard {
             return None;
         }
+        let regions = &self.env.world.zone(shard.zone)?.regions;
+        let replica = self.nearest_replica(&shard)?;
+        let is_owner_local = (shard.durability == Durability::Region || regions.len() == 1)
+            && self.is_served_in(conversation, replica.region);
+        (!is_owner_local).then_some(replica)
+    }
+
+    fn nearest_replica(&self, shard: &ShardId) -> Option<NodeId> {
         let members = self.env.mesh.membership().borrow().clone();
         let live = LiveNodes::from_view(members.draining_flags());
         let regions = &self.env.world.zone(shard.zone)?.regions;
         let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);
-        let replica =
-            nearest.into_iter().find_map(|region| placement::voter(&shard, region, &live))?;
-        let is_owner_local = (shard.durability == Durability::Region || regions.len() == 1)
-            && self.is_served_in(conversation, replica.region);
-        (!is_owner_local).then_some(replica)
+        nearest.into_iter().find_map(|region| placement::voter(shard, region, &live))
+    }
+
+    /// Returns the region near which a tenant's new conversation belongs. That is this edge's, but a
+    /// single-region conversation must not be placed in a region that is down.
+    pub(crate) fn origin(&self, tenant: &TenantId, durability: Durability) -> RegionId {
+        let (world, own) = (&self.env.world, self.env.node.region);
+        let zone = world.zone_of(tenant).filter(|_| durability == Durability::Region);
+        let regions: Vec<_> = zone.iter().flat_map(|zone| zone.active_regions()).collect();
+        let mut nearest = world.nearest_first(own, &regions).into_iter();
+        nearest.find(|region| self.placement.borrow().has_serving_core(*region)).unwrap_or(own)
     }
 
     /// Returns the live cores that [`Self::replica_of`] can select at any edge, except those whose
@@ -79,7 +93,8 @@ impl<F: Feed> Route<F> {
     }
 
     /// Asks the nearest replica, once, whether a conversation that this edge does not watch has
-    /// moved. A request to a distant original home is then rerouted before that home responds.
+    /// moved. A request to a distant original home is then rerouted before that home responds. Asks
+    /// again while the presumed home is lost, because it cannot redirect.
     pub(super) fn locate(self: &Arc<Self>, conversation: ConversationId, request: &OwnerRequest) {
         let Some(reader) = request.actor() else { return };
         let is_creation = matches!(
@@ -94,16 +109,22 @@ impl<F: Feed> Route<F> {
         );
         if is_creation
             || !conversation.kind.is_chat()
-            || conversation.shard.home == self.env.node.region
-            || self.homes.contains(&conversation)
             || self.interest(&conversation, |interest| interest.has(&conversation))
         {
             return;
         }
-        self.homes.assume_original(conversation);
-        let replica = self.replica_of(&conversation).filter(|replica| {
-            replica.region != conversation.shard.home && self.is_distant(conversation.shard.zone)
-        });
+        let shard = self.homes.shard_of(&conversation);
+        let is_lost = shard.durability == Durability::Region
+            && !self.placement.borrow().has_serving_core(shard.home);
+        let replica = if is_lost {
+            self.nearest_replica(&shard)
+        } else if shard.home == self.env.node.region || self.homes.contains(&conversation) {
+            return;
+        } else {
+            self.homes.assume_original(conversation);
+            let is_distant = self.is_distant(shard.zone);
+            self.replica_of(&conversation).filter(|it| it.region != shard.home && is_distant)
+        };
         let Some(replica) = replica else { return };
         let read = ToReplica::Locate { rid: 1, reader: reader.clone(), conversation };
         let route = self.clone();

@@ -48,7 +48,8 @@ impl OwnerView {
     }
 
     /// Returns whether the region has a live core that is not draining.
-    pub(crate) fn has_serving_core(&self, region: RegionId) -> bool {
+    #[must_use]
+    pub fn has_serving_core(&self, region: RegionId) -> bool {
         self.live.in_region(region).next().is_some()
     }
 

@@ -115,7 +115,8 @@ impl ServiceContext {
         let (node, tasks) = (mesh.node().clone(), Tasks::new("services"));
         let zones = world.zones.iter().map(|zone| (zone.id, zone.active_regions().collect()));
         let log_store = consumer::with_shared_polls(store.clone(), zones.collect(), &tasks);
-        let owners = Arc::new(Owners::new(world.clone(), mesh.clone(), tasks.clone()));
+        let owners =
+            Arc::new(Owners::new(world.clone(), mesh.clone(), store.clone(), tasks.clone()));
         let tenants = Arc::new(Cache::new(TENANTS_MAX, Duration::MAX));
         let mut context = Self {
             world,

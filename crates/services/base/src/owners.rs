@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
+use consumer::or_redirect;
 use mesh::Mesh;
 use parking_lot::Mutex;
 use shard_client::{Response, ShardClient};
+use store::Store;
 use tasks::{Backoff, Tasks};
 use telemetry::queue;
 use tokio::sync::oneshot;
@@ -29,13 +31,14 @@ type Turns = FairSemaphore<Option<TenantId>, Option<UserId>>;
 
 pub(crate) struct Owners {
     client: ShardClient,
+    store: Arc<dyn Store>,
     permits: Mutex<HashMap<ShardId, Turns>>,
 }
 
 impl Owners {
-    pub(crate) fn new(world: Arc<World>, mesh: Mesh, tasks: Tasks) -> Self {
+    pub(crate) fn new(world: Arc<World>, mesh: Mesh, store: Arc<dyn Store>, tasks: Tasks) -> Self {
         let client = ShardClient::without_retries(world, mesh, tasks);
-        Self { client, permits: Mutex::default() }
+        Self { client, store, permits: Mutex::default() }
     }
 
     #[boxed_async]
@@ -72,7 +75,8 @@ impl Owners {
         let mut shard = conversation.shard;
         let answer = async {
             loop {
-                match self.request_in(shard, conversation, actor, frame.clone()).await? {
+                let request = self.request_in(shard, conversation, actor, frame.clone());
+                match or_redirect(&self.client, &*self.store, conversation, shard, request).await? {
                     Response::Moved(home) => shard = home.shard,
                     Response::Answered(Err(refusal)) if refusal.code.is_retryable() => {
                         backoff.pause().await

@@ -14,6 +14,7 @@ mod detached;
 mod lag;
 pub mod log_tail;
 mod mark_polls;
+mod moved;
 mod pages;
 mod projected;
 pub mod rebuild;
@@ -34,6 +35,7 @@ use wire::command::{Actor, Answer, MeshCommand, Refusal};
 use wire::{ConversationId, ShardId, Slot, TenantId, UserId};
 
 pub use mark_polls::with_shared_polls;
+pub use moved::or_redirect;
 pub use projected::Projected;
 pub use stored_log::{TailedFrame, follow};
 
@@ -187,7 +189,9 @@ impl ConsumerContext {
         let mut shard = conversation.shard;
         loop {
             let (actor, command) = (actor.clone(), command.clone());
-            match self.request_in(shard, conversation, actor, command).await {
+            let request = async { self.request_in(shard, conversation, actor, command).await };
+            match or_redirect(&self.shard_client, &*self.store, conversation, shard, request).await
+            {
                 Some(Response::Moved(home)) => shard = home.shard,
                 Some(Response::Answered(Ok(Answer::Split(child)))) => conversation = child,
                 Some(Response::Answered(Ok(Answer::Direct { conversation: placed, .. }))) => {
