@@ -99,9 +99,16 @@ fn two_seeds_in_five_get_a_scene_and_the_others_are_unchanged() {
     for seed in 0..SEEDS {
         let drawn = from_seed(seed).load;
         let without_moves = Load { moves_per_s: 0.0, region_moves_per_s: 0.0, ..drawn };
-        let load = Load { amendments_per_s: 0.0, channel_share: 0.0, ..without_moves };
+        let groups = base_groups(&drawn);
+        let without_following = Load { groups, busy_region: 0, ..without_moves };
+        let load = Load { amendments_per_s: 0.0, channel_share: 0.0, ..without_following };
         assert_eq!(load, base_from_seed(seed).load, "seed {seed}");
     }
+}
+
+/// A busy region gets four more groups.
+fn base_groups(load: &Load) -> u16 {
+    if load.busy_region == 0 { load.groups } else { load.groups - 4 }
 }
 
 fn is_half_alive(seed: u64) -> bool {
@@ -178,7 +185,7 @@ fn scenarios_can_be_drawn_for_a_world_with_one_region() {
 fn load_is_within_bounds(load: &Load, seed: u64) {
     assert!((1..=3).contains(&load.clients), "seed {seed}");
     assert!((5.0..=25.0).contains(&load.messages_per_s), "seed {seed}");
-    assert!((2..=5).contains(&load.groups), "seed {seed}");
+    assert!((2..=5).contains(&base_groups(load)), "seed {seed}");
     assert!((1..=3).contains(&load.directs), "seed {seed}");
     assert!((0.0..=1.5).contains(&load.edits_per_s), "seed {seed}");
     assert!((0.0..=6.0).contains(&load.amendments_per_s), "seed {seed}");
