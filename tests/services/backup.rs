@@ -1,5 +1,6 @@
 //! `hearth backup`, for the local mesh with a folder and for a deployment with buckets.
 
+mod clocks;
 mod destinations;
 
 use std::fs;
@@ -149,6 +150,13 @@ async fn all_zones_of_a_busy_mesh_are_restored_with_their_files_keys_and_tokens(
         for verb in ["list", "verify"] {
             assert_fails(mesh.command(&["backup", verb, "--from", &url]), "is missing").await;
         }
+        assert_fails(mesh.command(&["backup", "drill", "--from", &url]), "is missing").await;
+        let selected = ["--zone", "eu", "--backup", id];
+        let restore = if lost.ends_with("eu") {
+            restore.to_vec()
+        } else {
+            [&restore[..], &selected].concat()
+        };
         assert_fails(mesh.command(&restore), "is missing").await;
         assert_eq!(fs::read_dir(target.path()).unwrap().count(), 0);
         fs::rename(mesh.dir().join("aside"), &lost).unwrap();

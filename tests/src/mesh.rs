@@ -273,6 +273,21 @@ impl Mesh {
         self.start();
     }
 
+    /// Restarts the mesh with its wall clock shifted by an offset such as `+1d`, and shifts that of
+    /// later commands too. Needs `faketime`.
+    pub fn restart_with_clock(&mut self, offset: &str) {
+        self.stop();
+        let library =
+            Command::new("faketime").args(["-m", "now", "printenv", "LD_PRELOAD"]).output();
+        let library = String::from_utf8(library.expect("faketime runs").stdout).expect("UTF-8");
+        self.env.extend([
+            ("LD_PRELOAD", library.trim().into()),
+            ("FAKETIME", offset.into()),
+            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+        ]);
+        self.start();
+    }
+
     /// Kills the mesh with SIGKILL, without notifying clients.
     pub fn kill_9(&mut self) {
         let mut process = self.process.take().expect("the mesh is running");
@@ -376,6 +391,7 @@ impl Mesh {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(hearth());
         command.args(args).env("HEARTH_DATA", self.dir.path()).stdin(Stdio::null());
+        command.envs(self.env.iter().filter(|(name, _)| !name.starts_with("HEARTH_")).cloned());
         command
     }
 

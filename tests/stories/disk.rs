@@ -10,7 +10,7 @@ use hearth_stories::media;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
 use hearth_stories::user::User;
-use hearth_stories::{eventually, http};
+use hearth_stories::{erasure, eventually, http};
 use serde_json::{Value, json};
 
 const MIB: usize = 1024 * 1024;
@@ -308,4 +308,29 @@ async fn a_read_only_disk_stops_one_replica_which_recovers_when_the_disk_is_repa
     })
     .await;
     drop(mesh);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
+async fn deleting_erasing_and_purging_use_the_reserve_of_a_full_disk() {
+    let Some((disk, dir)) = SmallDisk::mount(240) else { return };
+    let mesh = Mesh::up_on_with(dir, &["--world", "one-region"]);
+    let [ann, bob] = ["ann", "bob"].map(|name| User::new(&mesh, "eu-west", "demo", name));
+    let group = ann.group(&["bob"]).await;
+    let seq = ann.send(&group, "hello").await;
+    bob.send(&group, "hello").await;
+    disk.fill(10);
+    eventually("a full disk", || async {
+        (statuses(&mesh)[0]["store"]["state"] == "full").then_some(())
+    })
+    .await;
+    let message = json!({"conversation_id": group, "client_msg_id": "m", "body": "hello"});
+    assert_eq!(http::post(&ann.edge, "/v1/messages", &ann.token, message).await.status, 503);
+
+    ann.delete(&format!("/v1/conversations/{group}/messages/{seq}")).await;
+    let admin = User::with_roles(&mesh, "demo", "root", &["tenant_admin"]);
+    let request = erasure::request(&admin, json!({"user_id": "bob"})).await;
+    erasure::until_state(&admin, &request, "hidden").await;
+    mesh.purge("eu");
+    erasure::until_state(&admin, &request, "purged").await;
 }

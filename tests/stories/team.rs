@@ -139,12 +139,22 @@ async fn a_team_starts_with_one_command_and_survives_the_loss_of_its_data_direct
     assert!(purged["attestations"][0]["jws"].is_string(), "{purged}");
     next_backup(&ann).await;
 
-    // A server that a restored copy has replaced does not serve its stale data.
+    // A copy that has taken the destination stops the backups, but not the chat.
     server.kill().await;
-    server.run_ok("hearth backup restore --from backups --data moved").await;
-    server.run_ok("hearth backup create --to backups --data moved").await;
-    let stale = server.run(&format!("hearth up {args}")).await;
-    assert!(String::from_utf8_lossy(&stale.stderr).contains("superseded"), "{stale:?}");
+    server.run_ok("hearth backup restore --from backups --data drill").await;
+    server.run_ok("hearth backup create --to backups --data drill").await;
+    server.start(&args).await;
+    let lost = wait_for(&ann, "/v1/backups", |it| it["error"].is_string()).await;
+    let take_back = text(&lost["error"]).split('`').nth(3).unwrap().to_owned();
+    ann.send(&general, "since the drill").await;
+    server.run_ok(&format!("hearth backup create --to backups {take_back}")).await;
+    next_backup(&ann).await;
+    server.fails("hearth backup create --to backups --data drill", "superseded").await;
+    server.kill().await;
+    fs::remove_dir_all(server.path("data")).unwrap();
+    server.run_ok("hearth backup restore --from backups").await;
+    server.start(&args).await;
+    assert!(ann.get(&history).await.to_string().contains("since the drill"));
 }
 
 async fn has_no_conveniences(server: &Server, admin: &User, group: &str) {

@@ -9,10 +9,12 @@ use conversation::shard::owner::Stopped;
 use futures_util::stream::StreamExt;
 use limits::overload::Work;
 use mesh::WallClock;
+use store::WriteKind;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use wire::change::{Event, Recorded};
 use wire::command::{Actor, Command};
+use wire::command::{Amendment, Command, MeshCommand, UserCommand};
 use wire::signal::{Signal, SignalDelivery};
 use wire::{ConversationId, Slot};
 
@@ -353,8 +355,8 @@ impl OwnerTask {
         let id = match &input.request {
             // Already handled in `on_input`.
             OwnerRequest::Attach | OwnerRequest::Detach => return,
-            OwnerRequest::Command { rid, conversation, .. } => {
-                if let Some(refusal) = self.pipeline.refusal() {
+            OwnerRequest::Command { rid, conversation, command, .. } => {
+                if let Some(refusal) = self.pipeline.refusal(write_kind(command)) {
                     return input.from.reply(*rid, Err(refusal));
                 }
                 *conversation
@@ -417,7 +419,7 @@ impl OwnerTask {
             self.dispatch.decider.pending.trace_appended(append.slot);
         }
         self.pipeline.on_append(append)?;
-        if has_failed && let Some(refusal) = self.pipeline.refusal() {
+        if has_failed && let Some(refusal) = self.pipeline.refusal(WriteKind::Ordinary) {
             self.dispatch.decider.pending.fail_pending_replies(&refusal);
         }
         self.check_term()
@@ -504,4 +506,22 @@ impl OwnerTask {
 fn feeds_too_early() -> bool {
     fail::fail_point!("feed-before-commit", |_| true);
     false
+}
+
+/// The commands of services include logins, erasures, retention and the audit log.
+fn write_kind(command: &Command) -> WriteKind {
+    let is_essential = match command {
+        Command::User(command) => matches!(
+            command,
+            UserCommand::Amend { amendment: Amendment::Delete, .. }
+                | UserCommand::Register
+                | UserCommand::SignIn
+        ),
+        Command::Mesh(command) => {
+            !matches!(command, MeshCommand::Post(_) | MeshCommand::Move { .. })
+        }
+        Command::DryRun { command, .. } => return write_kind(command),
+        Command::Unknown(_) => false,
+    };
+    if is_essential { WriteKind::Essential } else { WriteKind::Ordinary }
 }

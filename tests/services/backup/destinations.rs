@@ -316,3 +316,68 @@ async fn a_backup_omits_damaged_copies_and_names_vanished_objects_of_holds_and_t
     ann.delete(&hold).await;
     assert!(notes(fresh.command(&mesh, "create")).contains("takeouts/demo/"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drill_changes_nothing_and_a_restore_finds_an_intact_backup_by_its_time() {
+    let (mesh, backups) = (Mesh::in_world(&small_world()), Destination::new());
+    let ann = User::new(&mesh, "eu-west", "demo", "ann");
+    let id = ann.group(&[]).await;
+    let mut made = Vec::new();
+    for _ in 0..3 {
+        ann.send(&id, "hello").await;
+        made.extend(super::succeeds(backups.command(&mesh, "create")).await);
+    }
+    let files = || Command::new("find").arg(backups.0.path()).args(["-printf", "%p %T@ "]).output();
+    let before = files().unwrap();
+    let report = super::succeeds(backups.command(&mesh, "drill")).await.remove(0);
+    assert_eq!((&report["conversations"], &report["messages"]), (&json!(1), &json!(3)));
+    assert_eq!(files().unwrap(), before);
+
+    let ids: Vec<&str> = made.iter().map(|it| it["backup_id"].as_str().unwrap()).collect();
+    fs::write(backups.path(&format!("backups/{}/logs-0", ids[2])), "damaged").unwrap();
+    let just_before = |n: usize| (made[n]["created_ms"].as_u64().unwrap() - 1).to_string();
+    for (at, restored) in
+        [(None, Some(1)), (Some(just_before(1)), Some(0)), (Some(just_before(0)), None)]
+    {
+        let target = tempfile::tempdir().unwrap();
+        let output = backups
+            .restore(&mesh, &target)
+            .args(at.iter().flat_map(|at| ["--at", at]))
+            .output()
+            .unwrap();
+        let [stdout, stderr] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        assert_eq!(ids.iter().position(|id| stdout.contains(id)), restored, "{stderr}");
+        assert_eq!(output.status.success(), restored.is_some());
+        assert_eq!(stderr.contains(ids[2]), at.is_none(), "{stderr}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
+async fn a_full_destination_is_pruned_and_root_leaves_no_files_in_that_of_another_user() {
+    let Some((disk, dir)) = hearth_stories::disk::SmallDisk::mount(16) else { return };
+    let (mut mesh, backups) = (Mesh::in_world(&small_world()), Destination(dir));
+    let ann = User::new(&mesh, "eu-west", "demo", "ann");
+    ann.upload(&super::noise(1 << 20)).await;
+    let full = |mesh: &Mesh| {
+        let mut command = backups.command(mesh, "create");
+        command.arg("--full");
+        command
+    };
+    for _ in 0..3 {
+        notes(full(&mesh));
+    }
+    disk.fill(0);
+    assert_fails(full(&mesh), "No space left").await;
+    mesh.stop();
+    let world = mesh.dir().join("world.toml");
+    let brief =
+        fs::read_to_string(&world).unwrap().replace("[[zone]]", "[[zone]]\nbackup_days = 0");
+    fs::write(world, brief).unwrap();
+    notes(full(&mesh));
+
+    std::os::unix::fs::chown(backups.path(""), Some(997), None).unwrap();
+    assert_fails(full(&mesh), "sudo -u '#997'").await;
+    assert_fails(backups.restore(&mesh, &tempfile::tempdir().unwrap()), "sudo -u '#997'").await;
+}

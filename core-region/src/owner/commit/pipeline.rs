@@ -12,7 +12,7 @@ use conversation::shard::owner::{Appended, FenceRead, Stopped};
 use conversation::shard::renewal::LeaseGrant;
 use conversation::shard::{Owner, Term, Votes};
 use futures_util::stream::FuturesUnordered;
-use store::{Store, StoreError};
+use store::{Store, StoreError, WriteKind};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::command::Refusal;
@@ -329,8 +329,8 @@ impl Pipeline {
 
     /// Returns the error for new commands while the store rejects writes, or `None` if it accepts
     /// them.
-    pub(in crate::owner) fn refusal(&self) -> Option<Refusal> {
-        let reason = self.store.rejects_writes(self.shard)?;
+    pub(in crate::owner) fn refusal(&self, kind: WriteKind) -> Option<Refusal> {
+        let reason = self.store.rejects_writes(self.shard, kind)?;
         let mut refusal = Refusal::new(ErrorCode::HomeUnavailable, format!("{reason}; try again"));
         refusal.retry_after_ms = Some(REFUSED_RETRY_MS);
         Some(refusal)

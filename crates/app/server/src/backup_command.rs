@@ -2,15 +2,16 @@
 //! mesh. A running local mesh makes the backup itself, on a request to its control API.
 
 mod deployment;
+mod drill;
 mod settings;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use backup::{
-    Backup, Check, Claimant, CreateOptions, Later, Location, Repository, RestoreOptions, Skip,
-    Summary,
+    Backup, Check, CreateOptions, Later, Location, Repository, RestoreOptions, Skip, Summary,
 };
 use clap::{Args, Subcommand};
 use compliance::decisions::Counts;
@@ -22,12 +23,14 @@ use topology::World;
 use wire::TenantId;
 
 use self::deployment::Deployment;
-use crate::backup_zone::{BackupRequest, concise};
+use crate::backup_zone::{self, BackupRequest, concise};
 use crate::control_request;
 use crate::local_mesh::backups::{self, LocalData};
 use crate::services::Services;
 
 const GUIDE: &str = "docs/guides/backup.md#incomplete-backups";
+/// The number of a zone's backups that are listed one by one. Older ones get a line for each day.
+const LISTED_MAX: usize = 20;
 
 /// Back up and restore messages, service state and files
 #[derive(Subcommand, Debug)]
@@ -38,7 +41,7 @@ pub enum Command {
     #[command(after_help = "Examples:\n  hearth backup create --to file:///var/backups/hearth\n  \
         hearth backup create --config core.toml --zone eu --to s3://eu-backups/hearth")]
     Create(Create),
-    /// List all backups, and verify the newest of each zone
+    /// List the backups, and verify the newest of each zone
     #[command(after_help = "Example:\n  hearth backup list --from file:///var/backups/hearth")]
     List(Inspect),
     /// Check that the newest backup of each zone is complete and that all its checksums match
@@ -48,6 +51,10 @@ pub enum Command {
     #[command(after_help = "Example:\n  hearth backup restore --from file:///var/backups/hearth \
         --data /var/lib/hearth")]
     Restore(Restore),
+    /// Restore the newest backup into a temporary folder, read all its messages, and delete it. This
+    /// changes neither the backups nor a running server
+    #[command(after_help = "Example:\n  hearth backup drill --from file:///var/backups/hearth")]
+    Drill(Inspect),
     /// Write the world file and the keys of a backup to a directory, for a new deployment
     #[command(after_help = "Example:\n  hearth backup settings --from file:///var/backups/hearth \
         --out config")]
@@ -71,9 +78,9 @@ pub struct Create {
     /// Check only the sizes of the backups that this one extends, instead of reading them
     #[arg(long)]
     quick: bool,
-    /// After a move from one server, take the destination over although that server has since made
-    /// this backup, whose changes are abandoned
-    #[arg(long, value_name = "ID", requires = "config")]
+    /// Take the destination over from a copy of this mesh whose newest backup has this ID, such as a
+    /// drill. The changes of that copy are abandoned
+    #[arg(long, value_name = "ID")]
     supersede: Option<String>,
     #[command(flatten)]
     mesh: Mesh,
@@ -100,7 +107,8 @@ pub struct Restore {
     selection: Selection,
     #[command(flatten)]
     mesh: Mesh,
-    /// Use at least this era of epochs. Needed if another copy of the backups was restored before
+    /// Use at least this era of epochs. Needed only for read-only backups, or if another copy of them
+    /// was restored before
     #[arg(long, value_name = "N")]
     era: Option<u8>,
     /// Restore a backup even though it is known to lack data
@@ -108,7 +116,7 @@ pub struct Restore {
     allow_incomplete: bool,
     /// Do not repeat the decisions since this time, except legal holds, for example after the theft
     /// of a token: an RFC 3339 time, a Unix time or an age such as 2h
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_past_time)]
     skip_decisions_since: Option<u64>,
     /// Skip only the decisions of this tenant
     #[arg(long, value_name = "NAME", requires = "skip_decisions_since")]
@@ -167,6 +175,10 @@ struct Selection {
     /// Use this backup instead of the newest. Repeat it if zones were backed up separately
     #[arg(long, value_name = "ID")]
     backup: Vec<String>,
+    /// Use the newest intact backup that is not later than this: an RFC 3339 time, a Unix time or an
+    /// age such as 2h
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "backup")]
+    at: Option<u64>,
 }
 
 /// Runs the subcommand.
@@ -180,6 +192,7 @@ pub fn run(command: Command) -> anyhow::Result<()> {
         Command::List(options) => block_on(list(options)),
         Command::Verify(options) => block_on(verify(options)),
         Command::Restore(options) => block_on(restore(options)),
+        Command::Drill(options) => block_on(drill(options)),
         Command::Settings(options) => block_on(extract(options)),
         Command::Prune(options) => block_on(prune(options)),
     };
@@ -231,15 +244,11 @@ impl Create {
             zones = vec![zone.clone()];
         }
         let extend = (!self.full).then_some(check(self.quick));
-        let claimant = match self.mesh.config {
-            Some(_) => Claimant::Deployment { supersede: self.supersede.clone() },
-            None => Claimant::LocalMesh,
-        };
         let options = CreateOptions {
             id: backup::new_id(),
             zones,
             extend,
-            claimant,
+            supersede: self.supersede.clone(),
             ..CreateOptions::default()
         };
         let mut failures = Vec::new();
@@ -264,7 +273,15 @@ impl Create {
 async fn list(options: Inspect) -> anyhow::Result<()> {
     let source = &options.selection.source;
     for repository in source.open().await? {
-        for summary in backup::list(&repository).await? {
+        let all = backup::list(&repository).await?;
+        let older = if source.json { 0 } else { all.len().saturating_sub(LISTED_MAX) };
+        for day in all[..older].chunk_by(|a, b| a.backup_id.get(..8) == b.backup_id.get(..8)) {
+            print_day(day)?;
+        }
+        let mut warned = BTreeSet::new();
+        for mut summary in all.into_iter().skip(older) {
+            // Most warnings apply to every backup.
+            summary.warnings.retain(|it| source.json || warned.insert(it.clone()));
             print("found", &summary, source.json)?;
         }
     }
@@ -280,6 +297,13 @@ async fn verify(options: Inspect) -> anyhow::Result<()> {
     outcome
 }
 
+async fn drill(options: Inspect) -> anyhow::Result<()> {
+    let started = Instant::now();
+    let chosen = Box::pin(options.selection.open(Check::Checksums)).await?;
+    ensure_complete(&chosen).await?;
+    Box::pin(drill::run(&chosen, started, options.selection.source.json)).await
+}
+
 async fn ensure_complete(backups: &[Backup]) -> anyhow::Result<()> {
     for backup in backups {
         backup.ensure_complete().await?;
@@ -288,11 +312,20 @@ async fn ensure_complete(backups: &[Backup]) -> anyhow::Result<()> {
 }
 
 async fn restore(options: Restore) -> anyhow::Result<()> {
-    let Restore { selection, mesh, era, allow_incomplete, skip_decisions_since, tenant } = options;
+    let Restore { mut selection, mesh, era, allow_incomplete, skip_decisions_since, tenant } =
+        options;
     let tenant = tenant.map(TenantId::new).transpose().context("--tenant")?;
     let skip = skip_decisions_since.map(|since_ms| Skip { since_ms, tenant });
-    let options = RestoreOptions { era, skip };
+    let options =
+        RestoreOptions { era, skip, is_drill: false, reuses_storage: mesh.config.is_none() };
+    if selection.backup.is_empty() {
+        // With a time, damaged backups are passed over.
+        selection.at.get_or_insert(u64::MAX);
+    }
     let chosen = Box::pin(selection.open(Check::Checksums)).await?;
+    for backup in &chosen {
+        backup_zone::ensure_own_backups(backup.url(), &backup.manifest().zone)?;
+    }
     if !allow_incomplete && let Err(error) = ensure_complete(&chosen).await {
         bail!("{error}. Nothing was restored; --allow-incomplete skips this check. See {GUIDE}");
     }
@@ -307,7 +340,8 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
         Box::pin(deployment.restore(&chosen, &options)).await?
     } else {
         let services = Services::read(mesh.services.as_deref())?;
-        Box::pin(backups::restore(&mesh.data.path()?, services, &chosen, &options)).await?
+        let dir = mesh.data.path()?;
+        Box::pin(backups::restore(&dir, services, &chosen, &options, async |_, _| Ok(()))).await?
     };
     for backup in &chosen {
         let mut summary = backup.manifest().summary();
@@ -334,7 +368,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
     if mesh.config.is_none() && mesh.data.path()?.join(URL_FILE).exists() {
         out::note(
             "hearth: start the server as before, with --url and --backup-to, which takes the \
-             destination over. In a drill, leave out --backup-to",
+             destination over. To rehearse a restore, use `hearth backup drill` instead",
         );
         return Ok(());
     }
@@ -394,9 +428,13 @@ fn describe(counts: &Counts) -> String {
 }
 
 fn parse_time(text: &str) -> Result<u64, String> {
-    let now_ms = tasks::clock::unix_ms();
-    let time_ms = compliance::parse_time(text, now_ms).map_err(|error| error.message)?;
-    if time_ms > now_ms { Err("this time is in the future".to_owned()) } else { Ok(time_ms) }
+    compliance::parse_time(text, tasks::clock::unix_ms()).map_err(|error| error.message)
+}
+
+fn parse_past_time(text: &str) -> Result<u64, String> {
+    let time_ms = parse_time(text)?;
+    let is_past = time_ms <= tasks::clock::unix_ms();
+    if is_past { Ok(time_ms) } else { Err("this time is in the future".to_owned()) }
 }
 
 async fn extract(options: Extract) -> anyhow::Result<()> {
@@ -464,7 +502,15 @@ impl Selection {
         for repository in self.source.open().await? {
             let id = repository.ids().await?.into_iter().find(|id| self.backup.contains(id));
             if id.is_some() || self.backup.is_empty() {
-                let opened = Backup::open(&repository, id.as_deref(), check).await?;
+                let opened = if let Some(until_ms) = self.at {
+                    let (opened, warnings) = Backup::newest_intact(&repository, until_ms).await?;
+                    for warning in warnings {
+                        out::note(format_args!("warning: zone {}: {warning}", repository.zone));
+                    }
+                    opened
+                } else {
+                    Backup::open(&repository, id.as_deref(), check).await?
+                };
                 Box::pin(backup::read_mirror(&opened)).await?;
                 chosen.push(opened);
             }
@@ -489,6 +535,17 @@ impl Selection {
 
 fn check(is_quick: bool) -> Check {
     if is_quick { Check::Sizes } else { Check::Checksums }
+}
+
+fn print_day(backups: &[Summary]) -> anyhow::Result<()> {
+    let Some(Summary { backup_id, zone, .. }) = backups.last() else { return Ok(()) };
+    let (count, bytes) = (backups.len(), backups.iter().map(|it| it.bytes).sum::<u64>());
+    let full = backups.iter().filter(|it| !it.incremental).count();
+    let incomplete = backups.iter().filter(|it| !it.complete).count();
+    Ok(out::line(format_args!(
+        "found {count} backups of zone {zone} on the day of {backup_id} ({full} full, \
+         {incomplete} incomplete, {bytes} bytes)"
+    ))?)
 }
 
 fn print(verb: &str, summary: &Summary, json: bool) -> anyhow::Result<()> {

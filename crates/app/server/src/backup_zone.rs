@@ -1,10 +1,13 @@
 //! The steps of a backup that the local mesh and a deployment share.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use backup::{CreateOptions, Location, Place, Settings, Summary, ZoneAccess};
+use backup::{CreateOptions, Location, Place, Repository, Settings, Summary, ZoneAccess};
+use compliance::clock::Reading;
 use objects::{Access, BucketConfig, FormatError, Path, Scope, Storage};
 use serde::{Deserialize, Serialize};
 use service::Egress;
@@ -24,7 +27,7 @@ pub(crate) struct BackupRequest {
 }
 
 impl BackupRequest {
-    /// Backs up the zone, and then deletes its expired backups.
+    /// Backs up the zone, and deletes its expired backups.
     pub(crate) async fn execute(
         mut self,
         zone: &ZoneAccess,
@@ -32,19 +35,16 @@ impl BackupRequest {
         settings: &Settings,
     ) -> anyhow::Result<Summary> {
         self.options.warnings = warnings;
+        ensure_own_backups(&self.to.url, &zone.zone.name)?;
         let repository = self.to.create(&zone.kms.egress, &zone.zone).await?;
+        // A full destination needs this to make any further backup. A failure is reported below.
+        let earlier = Box::pin(prune(zone, &repository, true)).await.unwrap_or_default();
         let mut summary = Box::pin(backup::create(zone, &repository, &self.options, settings))
             .await
             .map_err(concise)?;
-        let (keep, now) = (zone.zone.backups_kept, tasks::clock::unix_time());
-        if self.options.is_routine
-            && summary.complete
-            && !Box::pin(backup::has_expired(&repository, keep, now)).await.unwrap_or(true)
-        {
-            return Ok(summary);
-        }
-        match Box::pin(backup::prune(&repository, keep, now)).await {
-            Ok(pruned) => summary.warnings.extend(pruned.warning),
+        let is_routine = self.options.is_routine && summary.complete;
+        match Box::pin(prune(zone, &repository, is_routine)).await {
+            Ok(warning) => summary.warnings.extend(warning.or(earlier)),
             Err(error) => {
                 let error = concise(error).to_string();
                 summary.warnings.push(format!("expired backups were not deleted: {error}"));
@@ -53,6 +53,42 @@ impl BackupRequest {
         }
         Ok(summary)
     }
+}
+
+/// Deletes the expired backups of a repository that the zone owns, and returns any warning. A routine
+/// call reads no manifest unless one has expired.
+async fn prune(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    is_routine: bool,
+) -> anyhow::Result<Option<String>> {
+    let now_ms = Reading::take(&*zone.raw, &zone.zone).await?.confirmed_ms()?;
+    let (keep, now) = (zone.zone.backups_kept, Duration::from_millis(now_ms));
+    if is_routine && !backup::has_expired(repository, keep, now).await? {
+        return Ok(None);
+    }
+    ensure!(backup::is_owner(zone, repository).await?, "another mesh owns the destination");
+    Ok(Box::pin(backup::prune(repository, keep, now)).await?.warning)
+}
+
+/// Refuses to write as root where another user's server writes, because it could neither replace nor
+/// delete the new files.
+pub(crate) fn ensure_same_user(dir: &std::path::Path) -> anyhow::Result<()> {
+    let Ok(owner) = dir.metadata().map(|it| it.uid()) else { return Ok(()) };
+    ensure!(
+        owner == 0 || !rustix::process::geteuid().is_root(),
+        "{} belongs to user {owner}, who could not use files that root writes there. Run the \
+         command with `sudo -u '#{owner}'`",
+        dir.display()
+    );
+    Ok(())
+}
+
+/// Like [`ensure_same_user`], for the folder of a zone's backups.
+pub(crate) fn ensure_own_backups(url: &str, zone: &str) -> anyhow::Result<()> {
+    let Some(root) = url.strip_prefix("file://").map(std::path::Path::new) else { return Ok(()) };
+    let folder = root.join(zone);
+    ensure_same_user(if folder.exists() { &folder } else { root })
 }
 
 /// Shortens the errors of buckets, each of which repeats its causes.
@@ -123,6 +159,10 @@ impl<'a> FileService<'a> {
         let bucket = objects::open_bucket(config, egress, zone.id);
         Ok(Some((bucket.map_err(|error| anyhow!("{config:?}: {error}"))?, &config.url)))
     }
+}
+
+pub(crate) fn has_buckets(services: &Services) -> bool {
+    FileService::enabled(services).any(|service| !service.buckets.is_empty())
 }
 
 /// Checks the format of the buckets and folders that [`add_files`] would use. Writes nothing, so a

@@ -377,6 +377,13 @@ async fn serve(
     if let Some(site) = &mesh.resources.site {
         site.start_redirect(&tasks).await;
     }
+    for zone in &mesh.resources.world.zones {
+        // Any region may be killed.
+        for &region in &zone.regions {
+            let store = mesh.resources.store.store(region);
+            tasks.spawn_until_stop("clock", compliance::clock::follow(store, zone.clone()));
+        }
+    }
     if let Some(schedule) = schedule {
         tasks.spawn_until_stop("backups", schedule.run(Arc::clone(&mesh.resources)));
     }

@@ -413,6 +413,8 @@ impl Process {
         for zone in context.world.zones_of(context.node.region) {
             let last_backup = backup::status::watch(store.clone(), zone.clone());
             shared.tasks.spawn_until_stop("last backup", last_backup);
+            let clock = compliance::clock::follow(store.clone(), zone.clone());
+            shared.tasks.spawn_until_stop("clock", clock);
         }
         let datacenters = outages::watch_store(
             connection.clone(),

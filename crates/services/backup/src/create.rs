@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use compliance::backup_owner::Identity;
+use compliance::clock::Reading;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 use tasks::clock;
@@ -17,7 +18,6 @@ use crate::files::Copier;
 use crate::inventory::Inventory;
 use crate::logs::{self, Start};
 use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
-use crate::owner::Claimant;
 use crate::progress::Progress;
 use crate::repository::{LATEST, PROGRESS, Repository, is_outage};
 use crate::segment::{Check, Writer};
@@ -57,8 +57,10 @@ pub struct CreateOptions {
     /// so the caller must also make ordinary ones.
     #[serde(default)]
     pub is_routine: bool,
+    /// The newest backup of a copy of this mesh whose changes are abandoned. The destination is then
+    /// taken over from that copy.
     #[serde(default)]
-    pub claimant: Claimant,
+    pub supersede: Option<String>,
 }
 
 /// Returns a unique id that starts with the current time in UTC.
@@ -85,7 +87,7 @@ pub async fn create(
         Box::pin(ensure_not_behind(zone, newest, options)).await?;
         newest.manifest().writer
     } else {
-        let identity = Box::pin(owner::claim(zone, repository, &options.claimant)).await?;
+        let identity = Box::pin(owner::claim(zone, repository, options)).await?;
         // A damaged backup must not prevent its replacement.
         if let Ok(Some(newest)) = Box::pin(Backup::newest_unverified(repository, identity)).await {
             Box::pin(ensure_not_behind(zone, &newest, options)).await?;
@@ -206,7 +208,9 @@ async fn find_parent(
 ) -> anyhow::Result<Option<Backup>> {
     let Some(check) = options.extend else { return Ok(None) };
     let Ok(newest) = Backup::open(repository, None, check).await else { return Ok(None) };
-    let age = Duration::from_millis(clock::unix_ms().saturating_sub(newest.manifest().base_ms));
+    // A chain that started by a wrong clock would expire at the wrong time.
+    let now_ms = Reading::take(&*zone.raw, &zone.zone).await?.last_confirmed_ms();
+    let age = Duration::from_millis(now_ms.abs_diff(newest.manifest().base_ms));
     let is_usable = age < CHAIN_AGE_MAX.min(zone.zone.backups_kept / 2)
         && newest.chain.len() < CHAIN_LENGTH_MAX
         && newest.manifest().cold_revision == zone.cold_revision().await?

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
 use bytes::Bytes;
+use compliance::clock::Reading;
 use compliance::decisions::{
     Area, Counts, OVERLAP_MS, Reopened, RestoreMarker, is_intact, key, time_of,
 };
@@ -65,7 +66,8 @@ pub(crate) async fn on_backup(
     let kept_ms = u64::try_from(zone.zone.backups_kept.as_millis()).unwrap_or(u64::MAX);
     let manifests = if is_routine { Vec::new() } else { manifest::all(repository).await? };
     let backups = manifests.into_iter().map(|it| it.as_of_ms());
-    let oldest_ms = backups.fold(unix_ms().saturating_sub(kept_ms), u64::min);
+    let now_ms = Reading::take(&*zone.raw, &zone.zone).await?.last_confirmed_ms();
+    let oldest_ms = backups.fold(now_ms.saturating_sub(kept_ms), u64::min);
     let is_expired = |key: &String| !is_needed(key, oldest_ms);
     for key in spare_keys(repository).await? {
         if !is_routine && is_expired(&key) {
@@ -100,6 +102,19 @@ pub(crate) async fn on_backup(
                     mirrored.insert(key);
                 }
             }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the mirrored markers of the restores that an abandoned copy of the mesh came from. A later
+/// restore would take them for its own history.
+pub(crate) async fn forget_restores_after(repository: &Repository, era: Era) -> anyhow::Result<()> {
+    for key in repository.list(LEDGER).await?.into_iter().filter(|key| is_marker(key)) {
+        let content = repository.get(&key).await?.unwrap_or_default();
+        if serde_json::from_slice::<RestoreMarker>(&content).is_ok_and(|it| it.era > era.0) {
+            repository.delete(&format!("{SPARES}/{key}")).await?;
+            repository.delete(&key).await?;
         }
     }
     Ok(())

@@ -323,7 +323,7 @@ pub(crate) async fn check_empty(places: &[Place]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the current objects of a backup. Those that an interrupted restore has written are kept.
+/// Writes the current objects of a backup, over any that the storage has.
 pub(crate) async fn restore(
     backup: &Backup,
     places: &[Place],
@@ -339,17 +339,33 @@ pub(crate) async fn restore(
                 bail!("the target has no storage for the files of {place}");
             };
             let path = Path::parse(&key)?;
-            if found(storage.objects.head(&path).await)?.is_none() {
-                let writer = match headers.get(&key) {
-                    Some(it) => storage.writer(path, &it.content_type, &it.disposition),
-                    None => storage.writer(path, "application/octet-stream", "attachment"),
-                };
-                let written = Box::pin(writer.put_stream(&mut chunks)).await;
-                written.with_context(|| format!("cannot restore {place}/{key}"))?;
-                continue;
-            }
+            let writer = match headers.get(&key) {
+                Some(it) => storage.writer(path, &it.content_type, &it.disposition),
+                None => storage.writer(path, "application/octet-stream", "attachment"),
+            };
+            let written = Box::pin(writer.put_stream(&mut chunks)).await;
+            written.with_context(|| format!("cannot restore {place}/{key}"))?;
+            continue;
         }
         while chunks.try_next().await?.is_some() {}
+    }
+    for place in places {
+        mark_orphans(place, &index).await?;
+    }
+    Ok(())
+}
+
+/// Makes the media service remove the uploads that followed the backup, which no erasure would find.
+/// The compliance service needs no marker for its objects.
+async fn mark_orphans(place: &Place, index: &Index) -> anyhow::Result<()> {
+    for prefix in &place.prefixes {
+        for object in place.storage.list(prefix).await? {
+            if !index.contains_key(&name_of(&place.name, object.location.as_ref()))
+                && let Some(marker) = media::due_marker(&object.location)
+            {
+                place.storage.mark(&marker).await?;
+            }
+        }
     }
     Ok(())
 }

@@ -24,6 +24,7 @@ use crate::decisions::{self, Decisions, Later, Skip};
 use crate::manifest::{self, Backup};
 use crate::owner;
 use crate::repository::{Location, Repository};
+use crate::restore::RestoreOptions;
 use crate::segment::{Reader, Segment, Writer, checksum};
 use crate::zone::{ZoneAccess, retry};
 
@@ -100,12 +101,11 @@ async fn list_keys(repository: &Repository) -> anyhow::Result<BTreeSet<String>> 
     Ok(entries.into_iter().filter(|key| is_entry_key(key)).chain(keys).collect())
 }
 
-/// Reads the mirrored ledger, and reserves an era of at least `era_min`. Writes nothing to the zone.
+/// Reads the mirrored ledger, and reserves an era. Writes nothing to the zone.
 pub(crate) async fn prepare(
     zone: &ZoneAccess,
     backup: &Backup,
-    era_min: Option<u8>,
-    skip: Option<&Skip>,
+    options: &RestoreOptions,
 ) -> anyhow::Result<Fork> {
     let mut erasures = read_mirror(backup).await?;
     let original = Box::pin(original(zone, backup)).await;
@@ -124,12 +124,13 @@ pub(crate) async fn prepare(
     // A ledger that has survived may have entries that the mirror and the other regions lack.
     erasures.extend(unmirrored(zone, &backup.repository).await?);
     // A refusal must not use up an era.
-    decisions.markers(zone, backup, Era(0), &erasures, skip)?;
-    Ok(Fork {
-        restore: reserve_era(backup, original.as_ref(), era_min).await?,
-        decisions,
-        erasures,
-    })
+    decisions.markers(zone, backup, Era(0), &erasures, options.skip.as_ref())?;
+    let restore = if options.is_drill {
+        Restore { era: Era::MAX, shared_until_ms: None }
+    } else {
+        reserve_era(backup, original.as_ref(), options.era).await?
+    };
+    Ok(Fork { restore, decisions, erasures })
 }
 
 /// Adds the mirrored erasures to the ledgers, which starting nodes replay, and records the era.

@@ -17,13 +17,14 @@
 //! | `inventory` | tracks the files that a complete backup must have |
 //! | `progress` | scans the rows, and saves the checkpoints of a full backup |
 //! | `rows` | imports the rows into either store |
-//! | `create`, `prune`, `restore` | the commands |
+//! | `create`, `prune`, `restore`, `contents` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
 //! | `decisions` | mirrors, expires and restores the other decisions in the ledger |
 //! | [`status`] | records backups and restores in the zone's store |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod contents;
 mod create;
 mod cut;
 mod decisions;
@@ -43,11 +44,12 @@ mod segment;
 pub mod status;
 mod zone;
 
+pub use contents::Contents;
 pub use create::{CreateOptions, create, new_id};
 pub use decisions::{Later, Skip, merge_ledgers};
 pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
-pub use owner::{Claimant, NotOwner, check_destination};
+pub use owner::{NotOwner, check_destination, is_owner};
 pub use prune::{Pruned, has_expired, prune};
 pub use repository::{Location, Repository};
 pub use restore::{Repeated, RestoreOptions, needs_restore, restore};

@@ -1,8 +1,9 @@
 //! Manifests, and the chain that leads from a full backup to an incremental one.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::{Identity, OWNERS};
 use conversation::shard::Lease;
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use wire::version::FORMAT;
 use wire::{Epoch, Era, Position, ShardId, Slot};
 
-use crate::repository::{BACKUPS, LATEST, Repository};
+use crate::repository::{BACKUPS, LATEST, Repository, is_outage};
 use crate::segment::{Check, Reader, Segment, checksum};
 
 /// The first line of a manifest has this prefix, the [`FORMAT`] and the checksum of the JSON that
@@ -246,6 +247,41 @@ pub(crate) async fn highest_epochs(repository: &Repository) -> anyhow::Result<Ve
     Ok(intact.map(|manifest| manifest.highest_epoch).collect())
 }
 
+/// Returns the IDs of the finished backups until a time, newest first, whether or not they are intact.
+async fn candidates(repository: &Repository, until_ms: u64) -> anyhow::Result<Vec<String>> {
+    let latest = repository.get(LATEST).await?.map(|id| id.escape_ascii().to_string());
+    let mut times = BTreeMap::from_iter(latest.iter().map(|id| (id.clone(), started_ms(id))));
+    for (id, bytes) in read_many(repository, repository.ids().await?).await? {
+        check_format(&bytes, repository, &id)?;
+        let created_ms = Manifest::decode(&bytes, repository, &id).map(|it| it.created_ms);
+        times.insert(id.clone(), created_ms.unwrap_or_else(|_| started_ms(&id)));
+    }
+    // Any backup that claims to be later than the last one was made by a wrong clock.
+    let latest_ms = latest.and_then(|id| times.get(&id).copied());
+    let until_ms = until_ms.min(latest_ms.unwrap_or(u64::MAX));
+    let mut ids = Vec::from_iter(times.into_iter().filter(|(_, ms)| *ms <= until_ms));
+    ids.sort_by_key(|(_, ms)| Reverse(*ms));
+    Ok(ids.into_iter().map(|(id, _)| id).collect())
+}
+
+/// Returns the end of the second in an ID, or the greatest time if it has none.
+fn started_ms(id: &str) -> u64 {
+    let time = id.split('-').next().and_then(|time| time.parse::<jiff::Timestamp>().ok());
+    time.map_or(u64::MAX, |time| time.as_millisecond().unsigned_abs() + 999)
+}
+
+async fn verify(
+    repository: &Repository,
+    manifests: &[Manifest],
+    check: Check,
+) -> anyhow::Result<()> {
+    stream::iter(manifests.iter().flat_map(Manifest::segments))
+        .map(|segment| segment.verify(repository, check))
+        .buffered(CONCURRENT_CHECKS_MAX)
+        .try_collect()
+        .await
+}
+
 /// Lists the finished backups, oldest first.
 ///
 /// # Errors
@@ -272,12 +308,53 @@ impl Backup {
         check: Check,
     ) -> anyhow::Result<Self> {
         let backup = Self::read_chain(repository, id).await?;
-        stream::iter(backup.chain.iter().flat_map(Manifest::segments))
-            .map(|segment| segment.verify(repository, check))
-            .buffered(CONCURRENT_CHECKS_MAX)
-            .try_collect::<()>()
-            .await?;
+        verify(repository, &backup.chain, check).await?;
         Ok(backup)
+    }
+
+    /// Opens the newest intact backup that is not later than `until_ms`. Also returns a warning for
+    /// each damaged one that it passes over.
+    ///
+    /// # Errors
+    /// Fails if there is none, or if the repository is unreachable.
+    pub async fn newest_intact(
+        repository: &Repository,
+        until_ms: u64,
+    ) -> anyhow::Result<(Self, Vec<String>)> {
+        let candidates = Box::pin(candidates(repository, until_ms)).await?;
+        let (mut warnings, mut first_error) = (Vec::new(), None);
+        // The backups of a chain share their damage, so each segment is verified once.
+        let mut verified = BTreeMap::<String, Result<(), String>>::new();
+        for id in candidates {
+            let opened = async {
+                let backup = Self::read_chain(repository, Some(&id)).await?;
+                for manifest in &backup.chain {
+                    if !verified.contains_key(&manifest.id) {
+                        let checked =
+                            verify(repository, std::slice::from_ref(manifest), Check::Checksums)
+                                .await;
+                        if checked.as_ref().is_err_and(is_outage) {
+                            return checked.map(|()| backup);
+                        }
+                        verified
+                            .insert(manifest.id.clone(), checked.map_err(|it| format!("{it:#}")));
+                    }
+                    verified[&manifest.id].clone().map_err(anyhow::Error::msg)?;
+                }
+                anyhow::Ok(backup)
+            };
+            match Box::pin(opened).await {
+                Ok(backup) => return Ok((backup, warnings)),
+                Err(error) if is_outage(&error) => return Err(error),
+                Err(error) => {
+                    warnings.push(format!("the newer backup {id} was passed over: {error:#}"));
+                    first_error.get_or_insert(error);
+                }
+            }
+        }
+        let zone = &repository.zone;
+        Err(first_error
+            .unwrap_or_else(|| anyhow!("zone {zone} has no backup from that time or before")))
     }
 
     /// Opens a new child of this backup. Verifies the chain again only if it is no longer the
@@ -367,6 +444,12 @@ impl Backup {
         let folder = |url: &str| std::fs::canonicalize(url.strip_prefix("file://")?).ok();
         let is_same = origin == here || folder(origin).is_some_and(|it| folder(here) == Some(it));
         (!is_same).then_some(origin)
+    }
+
+    /// Returns the URL from which the backup was opened.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        &self.repository.url
     }
 
     #[must_use]

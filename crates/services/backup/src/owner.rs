@@ -1,19 +1,19 @@
 //! Decides whether a mesh may write to a destination.
 //!
 //! The first backup claims it. A restored copy of the owner takes it over with its own first backup,
-//! and earlier incarnations are refused from then on. Claims are numbered and never overwritten, so
+//! and earlier incarnations are refused until they take it back. Claims are numbered and never overwritten, so
 //! only one of two concurrent claimants succeeds.
 
 use anyhow::{Context as _, ensure};
 use compliance::backup_owner::{Claim, Identity, OWNERS};
-use serde::{Deserialize, Serialize};
 use store::StoreError;
 use wire::Era;
 
+use crate::create::CreateOptions;
 use crate::manifest::Manifest;
-use crate::repository::Repository;
+use crate::repository::{LATEST, Repository};
 use crate::zone::{ZoneAccess, retry};
-use crate::{manifest, status};
+use crate::{decisions, manifest, status};
 
 /// The reason why a destination rejects a mesh. Nothing was written to it.
 #[derive(Debug, thiserror::Error)]
@@ -21,21 +21,20 @@ pub enum NotOwner {
     #[error("the destination belongs to another mesh: choose an empty one for this mesh")]
     Foreign,
     #[error(
-        "this mesh was superseded: a restored copy has taken the destination over. If this mesh \
-         is still in use, back it up to a new destination"
+        "this mesh was superseded: a restored copy has taken the destination over. If that was a \
+         drill, stop it, and take the destination back by running `hearth backup create` with \
+         `--supersede {newest}`. If the copy has replaced this mesh, stop this one"
     )]
-    Superseded,
+    Superseded { newest: String },
 }
 
-/// The kind of mesh that claims a destination.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub enum Claimant {
-    #[default]
-    LocalMesh,
-    Deployment {
-        /// The newest backup of a server that has run after its move, whose changes are abandoned.
-        supersede: Option<String>,
-    },
+/// Returns whether the newest claim of a repository is that of the zone.
+///
+/// # Errors
+/// Fails if the store or the repository cannot be read.
+pub async fn is_owner(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<bool> {
+    let identity = retry(|| Identity::read(&*zone.raw, &zone.zone)).await?;
+    Ok(repository.claim().await?.is_some_and(|claim| Some(claim.owner) == identity))
 }
 
 /// Checks that a zone can be backed up to a repository, without claiming it.
@@ -57,10 +56,11 @@ async fn check_owner(
     let manifests = manifest::all(repository).await?;
     let identity = identity(zone).await?;
     let claim = repository.claim().await?;
+    let newest = newest_id(repository).await?;
     // The manifests protect a destination whose claims were lost.
     let writers = manifests.iter().map(|manifest| manifest.writer);
     for earlier in writers.chain(claim.as_ref().map(|claim| claim.owner)) {
-        may_follow(identity, earlier).with_context(|| repository.describe(""))?;
+        may_follow(identity, earlier, &newest).with_context(|| repository.describe(""))?;
     }
     if claim.is_none() && manifests.is_empty() {
         check_other_zones(zone, repository).await?;
@@ -72,13 +72,17 @@ async fn check_owner(
 pub(crate) async fn claim(
     zone: &ZoneAccess,
     repository: &Repository,
-    claimant: &Claimant,
+    options: &CreateOptions,
 ) -> anyhow::Result<Identity> {
+    if options.supersede.as_ref() == Some(&newest_id(repository).await?) {
+        Box::pin(take_back(zone, repository)).await?;
+    }
     let (identity, claim) = Box::pin(check_owner(zone, repository)).await?;
     if claim.as_ref().is_none_or(|claim| claim.owner != identity) {
         if identity.era > Era(0) {
-            if let Claimant::Deployment { supersede } = claimant {
-                Box::pin(check_move(zone, repository, supersede.as_deref())).await?;
+            // Only a local mesh has a directory.
+            if options.directory.is_none() {
+                Box::pin(check_move(zone, repository, options.supersede.as_deref())).await?;
             }
             status::record_takeover(zone, repository).await?;
         }
@@ -87,6 +91,23 @@ pub(crate) async fn claim(
         confirm(repository, identity).await?;
     }
     Ok(identity)
+}
+
+/// Makes a superseded zone the latest incarnation of its lineage, as if it had just been restored.
+async fn take_back(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
+    let own = identity(zone).await?;
+    let writers = manifest::all(repository).await?.into_iter().map(|manifest| manifest.writer);
+    let later = writers
+        .chain(repository.claim().await?.map(|claim| claim.owner))
+        .filter(|it| it.lineage == own.lineage && *it != own && it.era >= own.era);
+    let Some(era) = later.map(|it| it.era).max() else { return Ok(()) };
+    ensure!(era < Era::MAX, "the destination has had too many owners: choose a new one");
+    decisions::forget_restores_after(repository, zone.era().await?).await?;
+    Ok(start_incarnation(zone, own.lineage, Era(era.0 + 1)).await?)
+}
+
+async fn newest_id(repository: &Repository) -> anyhow::Result<String> {
+    Ok(repository.get(LATEST).await?.unwrap_or_default().escape_ascii().to_string())
 }
 
 /// Fails if the zone was restored from a stopped server that has made a backup since. A takeover
@@ -179,11 +200,14 @@ async fn identity(zone: &ZoneAccess) -> anyhow::Result<Identity> {
     identity.context("the store did not record the zone's identity")
 }
 
-fn may_follow(own: Identity, earlier: Identity) -> Result<(), NotOwner> {
+fn may_follow(own: Identity, earlier: Identity, newest: &str) -> Result<(), NotOwner> {
     if own.lineage != earlier.lineage {
         return Err(NotOwner::Foreign);
     }
-    if own == earlier || own.era > earlier.era { Ok(()) } else { Err(NotOwner::Superseded) }
+    if own != earlier && own.era <= earlier.era {
+        return Err(NotOwner::Superseded { newest: newest.to_owned() });
+    }
+    Ok(())
 }
 
 /// Keeps a mesh from adding a zone to another's destination, because a restore would combine them.
@@ -197,7 +221,9 @@ async fn check_other_zones(zone: &ZoneAccess, repository: &Repository) -> anyhow
             Some(known) => retry(|| Identity::read(&*zone.raw, known)).await?,
             None => None,
         };
-        let allowed = own.ok_or(NotOwner::Foreign).and_then(|own| may_follow(own, claim.owner));
+        let newest = newest_id(&other).await?;
+        let allowed =
+            own.ok_or(NotOwner::Foreign).and_then(|own| may_follow(own, claim.owner, &newest));
         allowed.with_context(|| other.describe(""))?;
     }
     Ok(())

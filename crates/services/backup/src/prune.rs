@@ -70,6 +70,7 @@ pub async fn prune(
             deleted.push(id);
         }
     }
+    repository.destroy_deleted_backups().await?;
     // Attestations promise the end of every backup, so not even this one is kept.
     let complete = manifests.iter().rfind(|manifest| manifest.missing.is_empty());
     let warning = complete.filter(|_| !newest.manifest().missing.is_empty()).map(|manifest| {

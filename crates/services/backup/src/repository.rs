@@ -221,6 +221,12 @@ impl Repository {
         let deleted = self.storage.delete_under(&self.path(&dir)?).await;
         deleted.with_context(|| format!("cannot delete {}", self.describe(&dir)))
     }
+
+    /// Deletes the versions that a bucket keeps of deleted backups.
+    pub(crate) async fn destroy_deleted_backups(&self) -> anyhow::Result<()> {
+        let destroyed = self.storage.destroy_earlier_versions(&self.path(BACKUPS)?).await;
+        destroyed.with_context(|| format!("cannot delete versions in {}", self.describe(BACKUPS)))
+    }
 }
 
 /// Converts a missing object to `None`.

@@ -21,6 +21,10 @@ pub struct RestoreOptions {
     /// A lower bound for the new range of epochs.
     pub era: Option<u8>,
     pub skip: Option<Skip>,
+    /// Whether the result will never serve. Nothing is then written to the repository.
+    pub is_drill: bool,
+    /// Whether the storage may still have the files of the mesh that is being replaced.
+    pub reuses_storage: bool,
 }
 
 /// Restores each zone from its backup.
@@ -37,11 +41,10 @@ pub async fn restore(
         let is_known = zones.iter().any(|(zone, _)| zone.world.tenancy(tenant).is_some());
         ensure!(is_known, "--tenant: the world has no tenant {tenant}");
     }
-    let pending = pending_zones(zones).await?;
+    let pending = pending_zones(zones, options).await?;
     let mut forks = Vec::new();
     for (zone, backup, _) in &pending {
-        forks
-            .push(Box::pin(fork::prepare(zone, backup, options.era, options.skip.as_ref())).await?);
+        forks.push(Box::pin(fork::prepare(zone, backup, options)).await?);
     }
     for (zone, backup, _) in &pending {
         status::set_restore_phase(zone, backup, Phase::Started).await?;
@@ -65,19 +68,23 @@ pub async fn restore(
 ///
 /// # Errors
 /// Fails if a zone is not empty or does not match its backup.
-pub async fn needs_restore(zones: &[(ZoneAccess, &Backup)]) -> anyhow::Result<bool> {
-    Ok(!pending_zones(zones).await?.is_empty())
+pub async fn needs_restore(
+    zones: &[(ZoneAccess, &Backup)],
+    options: &RestoreOptions,
+) -> anyhow::Result<bool> {
+    Ok(!pending_zones(zones, options).await?.is_empty())
 }
 
 async fn pending_zones<'a>(
     zones: &'a [(ZoneAccess, &'a Backup)],
+    options: &RestoreOptions,
 ) -> anyhow::Result<Vec<(&'a ZoneAccess, &'a Backup, State)>> {
     let mut pending = Vec::new();
     for (zone, backup) in zones {
         let (state, context) = (backup.state().await?, || format!("zone {}", zone.zone.name));
         check_match(zone, backup, &state).with_context(context)?;
         match status::restore_phase(zone, backup).await? {
-            None => check_empty(zone).await.with_context(context)?,
+            None => check_empty(zone, options).await.with_context(context)?,
             Some(Phase::Started) => {}
             Some(Phase::Finished) => continue,
         }
@@ -100,7 +107,7 @@ fn check_match(zone: &ZoneAccess, backup: &Backup, state: &State) -> anyhow::Res
     Ok(())
 }
 
-async fn check_empty(zone: &ZoneAccess) -> anyhow::Result<()> {
+async fn check_empty(zone: &ZoneAccess, options: &RestoreOptions) -> anyhow::Result<()> {
     const NOT_EMPTY: &str = "the target is not empty, and a restore never overwrites data: use \
                              new keyspaces, and start no node before the restore has finished";
     let reads = stream::iter(zone.shards()).map(|shard| zone.raw.lease(shard));
@@ -114,7 +121,7 @@ async fn check_empty(zone: &ZoneAccess) -> anyhow::Result<()> {
         }
         ensure!(page.rows.is_empty(), NOT_EMPTY);
     }
-    files::check_empty(&zone.places).await
+    if options.reuses_storage { Ok(()) } else { files::check_empty(&zone.places).await }
 }
 
 async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Result<()> {

@@ -21,6 +21,7 @@ impl Handler for Api {
         let shared = &self.0;
         match call.operation().split('.').next().unwrap_or_default() {
             "retention" => Box::pin(crate::retention::call(shared, call)).await,
+            "clock" => Box::pin(crate::clock::confirm(shared, call)).await,
             "erasure" => Box::pin(crate::erasure::call(shared, call)).await,
             "decisions" => Box::pin(crate::decisions::call(shared, call)).await,
             "holds" => Box::pin(crate::holds::call(shared, call)).await,
@@ -75,6 +76,7 @@ impl Handler for Api {
         }
         self.0.context.purge_edges(zone).await?;
         let Some(zone) = self.0.context.world.zone(zone) else { return Ok(()) };
-        ColdHistory::new(&self.0, zone).sweep().await
+        ColdHistory::new(&self.0, zone).sweep().await?;
+        archive.destroy_earlier_versions(zone.id).await
     }
 }

@@ -19,6 +19,8 @@ use crate::Config;
 /// The top-level directories that a backup copies. The erasure ledger is not one of them.
 pub const AREAS: &[&str] = &[AUDIT, HOLDS, TAKEOUTS];
 
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
 pub(crate) const AUDIT: &str = "audit";
 pub(crate) const HOLDS: &str = "legal-holds";
 pub(crate) const TAKEOUTS: &str = "takeouts";
@@ -162,6 +164,13 @@ impl Archives {
         Archive { storage: Arc::new(storage), lock, retention }
     }
 
+    /// Returns whether a zone has a bucket that cannot be read at present.
+    pub(crate) async fn is_unreachable(&self, zone: ZoneId) -> bool {
+        let Some(bucket) = self.buckets.get(&zone) else { return false };
+        let probe = tokio::time::timeout(PROBE_TIMEOUT, bucket.unchecked().probe_read());
+        !matches!(probe.await, Ok(Ok(())))
+    }
+
     pub(crate) fn has_bucket(&self, tenant: &TenantId) -> bool {
         self.zone_of(tenant).is_ok_and(|zone| self.buckets.contains_key(&zone))
     }
@@ -250,6 +259,17 @@ impl Archive {
             Some(lock) => lock.destroy(&prefix.into()).await,
             None => self.storage.delete_under(&prefix.into()).await,
         }
+    }
+
+    /// Makes the deletions of users' data permanent. Object Lock must keep every version of a hold
+    /// until its release, and the audit log and the ledger name no user.
+    pub(crate) async fn destroy_earlier_versions(&self, zone: ZoneId) -> Result<(), Refusal> {
+        let history = cold_history::object::zone_directory(zone);
+        let holds = self.lock.is_none().then_some(HOLDS);
+        for area in [TAKEOUTS, history.as_str()].into_iter().chain(holds) {
+            self.storage.destroy_earlier_versions(&area.into()).await?;
+        }
+        Ok(())
     }
 
     /// The ledger is never encrypted. It names no user, and it must be readable after the store is

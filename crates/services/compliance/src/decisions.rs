@@ -22,7 +22,6 @@ use serde::{Deserialize, Serialize};
 use service::decisions::{Decision, Entry, RECORD_OPERATION};
 use service::{Call, Reply, bad_request};
 use sha2::{Digest as _, Sha256};
-use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
 use topology::world::Zone;
 use wire::command::Refusal;
@@ -33,7 +32,7 @@ pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
 use crate::backup_owner::Identity;
 use crate::erasure_queue::{ErasureId, Request};
-use crate::{Shared, ledger_mirror, witness};
+use crate::{Shared, clock, ledger_mirror, witness};
 
 /// Decisions from this long before a backup are examined too, because clocks differ and a backup
 /// may have read a replica that was behind.
@@ -259,10 +258,11 @@ pub(crate) async fn may_have_backup(shared: &Shared, tenant: &TenantId) -> Resul
 #[boxed_async]
 pub(crate) async fn expire(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
     let (zone, ledger) = (zone_of(shared, tenant)?, shared.ledgers.for_reading(tenant).await?);
-    let age = |ts_ms: u64| Duration::from_millis(unix_ms().saturating_sub(ts_ms));
     if ledger_mirror::is_registered(&ledger, zone.id).await? {
         return Ok(());
     }
+    let now_ms = clock::confirmed_ms(shared, tenant).await?;
+    let age = |ts_ms: u64| Duration::from_millis(now_ms.saturating_sub(ts_ms));
     let mut keys = ledger.list(&Area::Decisions.of_tenant(zone.id, tenant)).await?;
     keys.retain(|key| time_of(key).map(age) > Some(zone.backups_kept));
     if keys.is_empty() || may_have_backup(shared, tenant).await? {
@@ -295,7 +295,7 @@ pub(crate) async fn read<T: DeserializeOwned + Send + 'static>(
     stream::iter(keys).map(read).buffered(CONCURRENT_READS_MAX).try_collect().await
 }
 
-fn zone_of<'a>(shared: &'a Shared, tenant: &TenantId) -> Result<&'a Zone, Refusal> {
+pub(crate) fn zone_of<'a>(shared: &'a Shared, tenant: &TenantId) -> Result<&'a Zone, Refusal> {
     let zone = shared.context.world.zone_of(tenant);
     zone.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))
 }

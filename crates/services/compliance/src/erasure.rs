@@ -52,7 +52,7 @@ pub(crate) use self::gate::announce_restore;
 pub(crate) use self::grace::{Grace, JOB as GRACE_JOB};
 pub(crate) use self::mentions::LateMentions;
 pub use self::operator::parse_time;
-use self::records::{Attested, Records};
+use self::records::{Attested, Record, Records};
 pub(crate) use self::restore::{check_ledgers, maintain_ledgers, requeue_lost, withhold};
 pub(crate) use self::runner::JOB;
 pub(crate) use self::stored::mark_checked;
@@ -86,6 +86,26 @@ pub(crate) struct Hidden {
     pub(crate) id: ErasureId,
     pub(crate) hidden_ms: u64,
     pub(crate) attested: BTreeSet<RegionId>,
+    /// Omits confidential holds, because every admin can read an attestation.
+    pub(crate) kept: Vec<&'static str>,
+}
+
+/// Names the data that an erasure leaves by design.
+async fn kept(
+    shared: &Shared,
+    tenant: &TenantId,
+    id: &ErasureId,
+    record: &Record,
+    shows_confidential: bool,
+) -> Result<Vec<&'static str>, Refusal> {
+    let mut kept = vec!["audit"];
+    if record.has_reports && shared.context.keeps_reports(tenant, &id.to_string()).await? {
+        kept.push("reports");
+    }
+    if record.holds.is_kept(shared, tenant, shows_confidential).await? {
+        kept.push("legal_hold");
+    }
+    Ok(kept)
 }
 
 /// Waits until the late mentions of the users who await an attestation have been queued.
@@ -118,7 +138,8 @@ pub(crate) async fn hidden(shared: &Shared, tenant: &TenantId) -> Result<Vec<Hid
             return retire(shared, tenant, &id, purged_ms).await.map(|()| None);
         }
         let attested = record.attestations.iter().map(|it| it.region).collect();
-        Ok(record.hidden_ms.map(|hidden_ms| Hidden { id, hidden_ms, attested }))
+        let kept = Box::pin(kept(shared, tenant, &id, &record, false)).await?;
+        Ok(record.hidden_ms.map(|hidden_ms| Hidden { id, hidden_ms, attested, kept }))
     };
     let reads = stream::iter(unpurged).map(read).buffered(READS_MAX);
     Ok(reads.try_collect::<Vec<_>>().await?.into_iter().flatten().collect())

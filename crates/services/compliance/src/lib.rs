@@ -9,6 +9,7 @@ mod archive;
 mod audit;
 pub mod backup_owner;
 mod barrier;
+pub mod clock;
 pub mod cold;
 pub mod decisions;
 mod erasure;
@@ -53,7 +54,7 @@ config::section! {
     #[derive(Clone, Debug)]
     pub struct Config: Default {
         /// Protects legal holds and the audit log in the buckets with S3 Object Lock, which must be
-        /// enabled on each of them. Without this setting, the buckets must not be versioned.
+        /// enabled on each of them.
         object_lock: bool = default("false"),
         /// Days for which Object Lock protects an audit object. Nobody can shorten this afterwards.
         audit_lock_days: u16 = default("365"),

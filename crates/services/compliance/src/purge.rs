@@ -90,6 +90,7 @@ pub(crate) async fn call(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, 
                 crate::cold::check_storage(shared, &tenant)?;
             }
             cold.sweep().await?;
+            shared.archives.read(zone.id).await?.destroy_earlier_versions(zone.id).await?;
         }
         "purge.strays" => ColdHistory::new(shared, zone).check_strays().await?,
         "purge.folder" => ColdHistory::new(shared, zone).create_folder().await?,

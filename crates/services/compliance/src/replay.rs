@@ -71,10 +71,13 @@ impl Replay<'_> {
         let markers = decisions::read::<RestoreMarker>(shared, tenant, Area::Restores, 0).await?;
         let (last, lost_ms) = (markers.last(), shared.config.losses.get(tenant).copied());
         let Some(restored_ms) = last.map(|it| it.restored_ms).max(lost_ms) else { return Ok(()) };
+        // A marker is dated after every decision, even one of a clock that was ahead. New logins must
+        // not count as lost until then. Tokens are dated in whole seconds.
+        let now_ms = unix_ms() / 1_000 * 1_000;
         let lost_periods: Vec<_> =
-            markers.iter().map(|it| (it.backup_ms, it.restored_ms)).collect();
-        if last.is_some() {
-            erasure::announce_restore(shared, tenant, lost_periods.clone());
+            markers.iter().map(|it| (it.backup_ms, it.restored_ms.min(now_ms))).collect();
+        if let Some(last) = last {
+            erasure::announce_restore(shared, tenant, last.restored_ms, lost_periods.clone());
         }
         if self.local_progress().await?.restored_ms >= restored_ms {
             return Ok(());

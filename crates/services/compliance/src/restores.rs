@@ -56,6 +56,8 @@ pub(crate) struct Unchecked(watch::Sender<Selection>);
 struct Selection {
     /// The zones whose ledger has not been listed yet. All their tenants are selected.
     zones: HashSet<ZoneId>,
+    /// Those of `zones` whose ledger is in a bucket that is down.
+    unreachable: HashSet<ZoneId>,
     tenants: HashSet<TenantId>,
 }
 
@@ -74,10 +76,15 @@ impl Unchecked {
         self.0.send_if_modified(|all| all.zones.insert(zone));
     }
 
+    pub(crate) fn set_unreachable(&self, zone: ZoneId) {
+        self.0.send_if_modified(|all| all.unreachable.insert(zone));
+    }
+
     /// Replaces a zone with some of its tenants.
     pub(crate) fn narrow(&self, zone: ZoneId, tenants: &[TenantId]) {
         self.0.send_modify(|all| {
             all.zones.remove(&zone);
+            all.unreachable.remove(&zone);
             all.tenants.extend(tenants.iter().cloned());
         });
     }
@@ -94,6 +101,12 @@ pub(crate) fn is_unchecked(shared: &Shared, tenant: &TenantId) -> bool {
 /// Returns whether this node has yet to find out if the tenant needs any check.
 pub(crate) fn is_zone_unchecked(shared: &Shared, tenant: &TenantId) -> bool {
     shared.restores.0.borrow().has_zone_of(shared, tenant)
+}
+
+/// Returns whether that is because of an outage of the ledger's bucket.
+pub(crate) fn is_ledger_unreachable(shared: &Shared, tenant: &TenantId) -> bool {
+    let zone = shared.context.world.zone_of(tenant);
+    zone.is_some_and(|zone| shared.restores.0.borrow().unreachable.contains(&zone.id))
 }
 
 /// Waits until every restore in this node's ledger is replayed.

@@ -46,7 +46,18 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 
 #[boxed_async]
 async fn check(shared: Arc<Shared>, zone: ZoneId) {
-    let tenants = select(&shared, zone).await;
+    // The bucket can also fail between the probe and the listing.
+    let watch = async {
+        while !shared.ledgers.is_unreachable(zone).await {
+            sleep(MARK_RETRY_INTERVAL).await;
+        }
+        shared.restores.set_unreachable(zone);
+        std::future::pending().await
+    };
+    let tenants = tokio::select! {
+        tenants = select(&shared, zone) => tenants,
+        never = watch => never,
+    };
     // Each tenant is withheld before its zone no longer is.
     let checked = erasure::check_ledgers(&shared, &tenants);
     shared.restores.narrow(zone, &tenants);

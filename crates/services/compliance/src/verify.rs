@@ -72,6 +72,8 @@ fn erasure(document: &Value, keys: &AttestationKeys) -> Result<String, String> {
         .map_err(|error| format!("invalid attestations: {error}"))?;
     let (mut attested, mut required, mut purged_ms) = (Vec::new(), BTreeSet::new(), None);
     let mut backups_until_ms = 0;
+    let (mut kept, mut not_checked) = (BTreeSet::new(), BTreeSet::new());
+    let names = |list: &Value| Vec::<String>::deserialize(list).unwrap_or_default();
     for Attestation { region, jws } in attestations {
         let invalid = |why: &str| format!("the attestation of {region} is invalid: {why}");
         let (claims, key) = keys.verify(&jws).map_err(invalid)?;
@@ -87,7 +89,9 @@ fn erasure(document: &Value, keys: &AttestationKeys) -> Result<String, String> {
         if document.get("tenant").is_some_and(|tenant| *tenant != claims["tenant"]) {
             return Err(invalid("it was signed for another tenant"));
         }
-        required.extend(Vec::<String>::deserialize(&claims["regions"]).unwrap_or_default());
+        required.extend(names(&claims["regions"]));
+        kept.extend(names(&claims["kept"]));
+        not_checked.extend(names(&claims["not_checked"]));
         purged_ms = purged_ms.max(claims["purged_ms"].as_u64());
         backups_until_ms = backups_until_ms.max(claims["backups_until_ms"].as_i64().unwrap_or(0));
         attested.push(region);
@@ -104,11 +108,25 @@ fn erasure(document: &Value, keys: &AttestationKeys) -> Result<String, String> {
     let (id, regions) = (&document["erasure_id"], attested.join(", "));
     let backups_until = jiff::Timestamp::from_millisecond(backups_until_ms)
         .map_err(|error| format!("invalid backups_until_ms: {error}"))?;
-    Ok(format!(
+    let mut report = format!(
         "erasure {id} is attested by {regions}\n\
          backups may contain the data until {backups_until:.0}\n\
-         not signed: state, requested_ms, effective_ms, hidden_ms, counts, kept"
-    ))
+         not signed: state, requested_ms, effective_ms, hidden_ms, counts"
+    );
+    // Release 0.2.0 signed neither list.
+    if kept.is_empty() {
+        return Ok(report + ", kept");
+    }
+    // A hold or a report may have ended since, and confidential holds are not signed.
+    let listed = names(&document["kept"]);
+    let is_signed = |name: &String| kept.contains(name) || name == "legal_hold";
+    if !listed.iter().all(is_signed) || !listed.iter().any(|name| name == "audit") {
+        return Err("kept does not match the attestations".into());
+    }
+    for (label, list) in [("kept at the purge", kept), ("not checked", not_checked)] {
+        report = format!("{report}\n{label}: {}", Vec::from_iter(list).join(", "));
+    }
+    Ok(report)
 }
 
 #[cfg(test)]
@@ -158,12 +176,20 @@ mod tests {
         let attest = |signer: &str, region: &str, subject: &str| {
             let backups_until_ms = if region == "east" { 86_400_000 } else { 0 };
             let claims = json!({"erasure_id": "e", "subject": subject, "region": region,
-                "regions": ["east", "west"], "purged_ms": 9, "backups_until_ms": backups_until_ms});
+                "regions": ["east", "west"], "purged_ms": 9, "backups_until_ms": backups_until_ms,
+                "kept": ["audit", "legal_hold"]});
             json!({"region": region, "jws": key(signer).sign(&claims)})
         };
         let both = [attest("east", "east", "s"), attest("west", "west", "s")];
-        let erasure =
-            json!({"erasure_id": "e", "subject": "s", "purged_ms": 9, "attestations": both});
+        let erasure = json!({"erasure_id": "e", "subject": "s", "purged_ms": 9, "attestations": both,
+            "kept": ["audit"]});
+        let with_kept = |kept: &[&str]| {
+            outcome(&erasure, "kept", |all| *all = kept.iter().map(|it| json!(it)).collect())
+        };
+        assert!(with_kept(&["audit"]).contains("kept at the purge: audit, legal_hold"));
+        assert!(
+            with_kept(&[]).starts_with("error") && with_kept(&["audit", "x"]).starts_with("error")
+        );
         let with = |second: Value| outcome(&erasure, "attestations", |all| all[1] = second);
         assert!(with(both[1].clone()).contains("attested by east, west"));
         assert!(with(both[1].clone()).contains("until 1970-01-02T00:00:00Z"));

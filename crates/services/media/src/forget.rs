@@ -60,6 +60,9 @@ pub(crate) async fn purge(shared: &Arc<Shared>, zone: ZoneId) -> Result<(), Refu
         }
     }
     shared.repair_requested.notify_one();
+    for &area in AREAS {
+        storage.destroy_earlier_versions(&area.into()).await?;
+    }
     detached
 }
 

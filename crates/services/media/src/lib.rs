@@ -40,7 +40,7 @@ use std::sync::Arc;
 use service::{Service, ServiceContext, StartError};
 
 pub use config::{Config, ScannerConfig};
-pub use storage::AREAS;
+pub use storage::{AREAS, due_marker};
 
 /// Starts the service. It accesses no bucket or folder before the first upload or sweep.
 ///

@@ -96,6 +96,16 @@ pub(crate) async fn record_tables(
     Ok(tables)
 }
 
+/// For the key of a file's content, returns the marker that makes the sweeper review that file.
+#[must_use]
+pub fn due_marker(key: &Path) -> Option<Path> {
+    let mut parts = key.parts();
+    let (area, tenant, id) = (parts.next()?, parts.next()?, parts.next()?);
+    [INCOMING, COPIES]
+        .contains(&area.as_ref())
+        .then(|| Path::from(DUE_MARKERS).join(tenant).join(id))
+}
+
 pub(crate) fn id_in_key(key: &Path) -> Option<MediaId> {
     MediaId::parse(key.parts().nth(2)?.as_ref())
 }

@@ -92,6 +92,10 @@ pub trait ObjectLock: Send + Sync {
     /// Permanently deletes every version of the objects under a prefix, including held ones.
     /// Fails if one of them is retained.
     async fn destroy(&self, prefix: &Path) -> Result<(), Refusal>;
+
+    /// Permanently deletes the versions under a prefix that were replaced or deleted. The bucket
+    /// need not be versioned. Fails if one of them is locked.
+    async fn destroy_earlier_versions(&self, prefix: &Path) -> Result<(), Refusal>;
 }
 
 /// Opens the buckets of the zones that this node belongs to.
@@ -269,6 +273,12 @@ impl Storage {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(failed(error)),
         }
+    }
+
+    /// Makes earlier deletions under a prefix permanent in an S3 bucket that keeps versions.
+    pub async fn destroy_earlier_versions(&self, prefix: &Path) -> Result<(), Refusal> {
+        let Some(lock) = &self.lock else { return Ok(()) };
+        lock.destroy_earlier_versions(prefix).await
     }
 
     pub async fn delete_under(&self, prefix: &Path) -> Result<(), Refusal> {

@@ -9,7 +9,7 @@ use conversation::log::LogFrame;
 use futures_util::StreamExt as _;
 use service::ServiceContext;
 use service::pools::queue;
-use store::StoreError;
+use store::{StoreError, WriteKind};
 use tasks::Backoff;
 use tokio::sync::mpsc;
 use wire::change::{Change, Event};
@@ -95,7 +95,7 @@ impl Feed {
     /// disk must not use up the store's reserved space.
     pub(crate) fn disk_fault(&self) -> Option<String> {
         let local = ShardId { durability: Durability::Region, ..*self.shards.first()? };
-        self.context.store.rejects_writes(local)
+        self.context.store.rejects_writes(local, WriteKind::Ordinary)
     }
 
     async fn step(&self, shard: ShardId, frame: &LogFrame, cursor: Position) -> Step {

@@ -13,7 +13,7 @@ use scylla::statement::prepared::PreparedStatement;
 use scylla::value::CqlValue;
 use smol_str::SmolStr;
 use store::contract::{Log, Mark, Marks, Purge, PurgeOutcome, Store, StoreError, StoredRows};
-use store::contract::{ROWS_MAX, ShardGroup};
+use store::contract::{ROWS_MAX, ShardGroup, WriteKind};
 use tokio::try_join;
 use wire::limits::SLOTS_PER_CHUNK;
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
@@ -167,7 +167,7 @@ impl Store for Handle {
         StoredRows::new(self)
     }
 
-    fn rejects_writes(&self, shard: ShardId) -> Option<String> {
+    fn rejects_writes(&self, shard: ShardId, _: WriteKind) -> Option<String> {
         let outage_secs =
             self.scylla.outages.duration(self.replica_set(shard), Instant::now())?.as_secs();
         if self.scylla.outages.is_rejection(self.replica_set(shard)) {

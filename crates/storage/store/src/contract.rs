@@ -43,6 +43,15 @@ pub use self::projections::{
 pub use self::purge::{Purge, PurgeOutcome, SettledLog};
 pub use self::rows::{ROWS_MAX, Rows};
 
+/// Decides whether a write may use the reserve of a nearly full disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteKind {
+    /// Adds content.
+    Ordinary,
+    /// Frees space, or is needed to sign in and do so.
+    Essential,
+}
+
 /// One region's view of a store.
 ///
 /// All methods are cancel safe in the following sense: a dropped write may or may not take effect,
@@ -63,7 +72,7 @@ pub trait Store: Leases + Log + Marks + Projections + 'static {
     /// leases, fences, progress marks and projection rows.
     ///
     /// A store that cannot detect such conditions returns `None`.
-    fn rejects_writes(&self, _shard: ShardId) -> Option<String> {
+    fn rejects_writes(&self, _shard: ShardId, _kind: WriteKind) -> Option<String> {
         None
     }
 

@@ -30,7 +30,7 @@ use wire::{
 
 use crate::contract::{
     CoreKey, Followers, InboxLine, Leases, Log, Mark, Marks, Projections, Purge, PurgeOutcome,
-    ReactionKey, ReactorPage, ScanPage, ShardGroup, Store, StoreError, StoredRows,
+    ReactionKey, ReactorPage, ScanPage, ShardGroup, Store, StoreError, StoredRows, WriteKind,
 };
 use crate::metered::Metered;
 
@@ -58,8 +58,8 @@ impl<L: Layer> Store for Layered<L> {
         self.0.without_cold()
     }
 
-    fn rejects_writes(&self, shard: ShardId) -> Option<String> {
-        self.0.below().rejects_writes(shard)
+    fn rejects_writes(&self, shard: ShardId, kind: WriteKind) -> Option<String> {
+        self.0.below().rejects_writes(shard, kind)
     }
 
     fn watch_committed(&self, shard: ShardId) -> Option<watch::Receiver<Position>> {

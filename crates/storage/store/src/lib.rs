@@ -39,7 +39,7 @@ mod trimmed;
 pub use contract::{Bulk, ExportPage, ExportedRow, Purge, PurgeOutcome, SettledLog, ShardGroup};
 pub use contract::{
     ConversationRef, CoreKey, Followers, Heads, InboxLine, Leases, Log, Mark, Marks, Projections,
-    ReactionKey, ReactorPage, ScanPage, Store, StoreError,
+    ReactionKey, ReactorPage, ScanPage, Store, StoreError, WriteKind,
 };
 pub use encrypted::encrypted;
 pub use hashed_keys::recover_key;

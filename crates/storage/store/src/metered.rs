@@ -8,7 +8,7 @@ use telemetry::requests::{STORE, Timer};
 use tokio::sync::watch;
 use wire::{Position, RegionId, ShardId, ZoneId};
 
-use crate::contract::{Store, StoredRows};
+use crate::contract::{Store, StoredRows, WriteKind};
 
 /// Wraps a store so that its operations are counted and timed.
 #[must_use]
@@ -40,8 +40,8 @@ impl Store for Metered {
         metered(self.0.local())
     }
 
-    fn rejects_writes(&self, shard: ShardId) -> Option<String> {
-        self.0.rejects_writes(shard)
+    fn rejects_writes(&self, shard: ShardId, kind: WriteKind) -> Option<String> {
+        self.0.rejects_writes(shard, kind)
     }
 
     fn watch_committed(&self, shard: ShardId) -> Option<watch::Receiver<Position>> {

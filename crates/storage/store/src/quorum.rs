@@ -31,7 +31,7 @@ use tokio::sync::watch;
 use wire::{Durability, Position, RegionId, ShardId, ZoneId};
 
 use crate::cell::{Cell, Stored, Table};
-use crate::contract::{PurgeOutcome, StoreError};
+use crate::contract::{PurgeOutcome, StoreError, WriteKind};
 use crate::purge::{Filter, Purges};
 
 pub(crate) use bulk::ZoneCells;
@@ -110,7 +110,7 @@ pub(crate) trait Replicas: Clone + Send + std::marker::Sync + 'static {
     fn is_reachable(&self, from: RegionId, to: RegionId) -> bool;
 
     /// Returns the reason why this replica should receive no new writes, if it reports one.
-    fn refusal_reason(&self, _region: RegionId) -> Option<String> {
+    fn refusal_reason(&self, _region: RegionId, _kind: WriteKind) -> Option<String> {
         None
     }
 

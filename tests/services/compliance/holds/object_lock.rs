@@ -29,7 +29,7 @@ impl<'a> Bucket<'a> {
         curl.args(headers.iter().flat_map(|header| ["-H", header]));
         let output =
             curl.arg(format!("http://127.0.0.1:{}/{}{path}", self.server.port, self.name)).output();
-        let output = String::from_utf8(output.unwrap().stdout).unwrap();
+        let output = String::from_utf8_lossy(&output.unwrap().stdout).into_owned();
         let (body, status) = output.rsplit_once('\n').unwrap();
         (status.parse().unwrap(), body.to_owned())
     }
@@ -97,4 +97,71 @@ async fn object_lock_protects_a_hold_until_its_release_and_the_audit_log_beyond(
     let locked = || async { bucket.versions("ledger%2Flocked.restores").pop() };
     eventually("the restored objects to be locked", locked).await;
     assert_eq!(restored.map(|version| bucket.destroy(&version)), [403; 2]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: versions"]
+async fn a_purge_leaves_no_earlier_version_also_after_a_restore_beside_the_same_bucket() {
+    let Some(server) = Server::seaweedfs().await else { return };
+    let (file, backups) = (tempfile::NamedTempFile::new().unwrap(), tempfile::tempdir().unwrap());
+    let (services, url) = (file.path().to_str().unwrap(), backups.path().to_str().unwrap());
+    // Object Lock implies versioning.
+    let bucket = Bucket::create(&server, "versioned", services);
+    let media = server.bucket_config("eu", EU, bucket.name);
+    fs::write(services, format!("{media}{}", media.replace("media.", "compliance."))).unwrap();
+    let mut mesh = Mesh::for_load_with("one-region", &["--services", services]);
+    let [ann, bob, admin, _] = people(&mesh);
+    let group = ann.group(&["bob"]).await;
+    let kept = ann.upload(b"zq-kept").await;
+    ann.post(&group, "file", &[&kept]).await;
+    bob.post(&group, "zq-erased", &[&bob.upload(b"zq-erased").await]).await;
+    download(&bob, &bob.start_job("takeout", json!({})).await).await;
+    mesh.run_ok(&["backup", "create", "--to", url]);
+    bob.post(&group, "lost", &[&bob.upload(b"zq-erased, and not backed up").await]).await;
+
+    let (restore, other) = (
+        ["backup", "restore", "--from", url, "--services", services],
+        tempfile::tempdir().unwrap(),
+    );
+    let mut beside_running = mesh.command(&restore);
+    beside_running.arg("--data").arg(other.path());
+    hearth_stories::mesh::assert_fails(beside_running, "is still running").await;
+    mesh.kill_9();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&restore);
+    mesh.start();
+
+    let erasure = admin.start_job("erasure", json!({"user_id": "bob"})).await;
+    admin.until_job(&erasure, "hidden").await;
+    mesh.purge("eu");
+    admin.until_job(&erasure, "purged").await;
+    for version in ["m", "in", "takeouts"].map(|area| bucket.versions(area)).concat() {
+        let (status, content) = bucket.request("GET", &version, &[]);
+        assert!(status != 200 || content == "zq-kept", "{version}");
+    }
+    assert_eq!(&ann.download(&kept).await.body()[..], b"zq-kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: versions"]
+async fn a_restart_during_an_outage_of_the_ledgers_bucket_serves_all_but_erased_users() {
+    let Some(server) = Server::seaweedfs().await else { return };
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let services = file.path().to_str().unwrap();
+    Bucket::create(&server, "down", services);
+    let mut mesh = Mesh::for_load_with("one-region", &["--services", services]);
+    let [ann, bob, admin, _] = people(&mesh);
+    let group = ann.group(&["bob"]).await;
+    admin.until_job(&admin.start_job("erasure", json!({"user_id": "bob"})).await, "hidden").await;
+    drop(server);
+    mesh.stop();
+    mesh.start();
+    ann.send(&group, "during the outage").await;
+    assert!(
+        ann.get(&format!("/v1/conversations/{group}/messages"))
+            .await
+            .to_string()
+            .contains("outage")
+    );
+    assert_eq!(bob.code("GET", "/v1/inbox", Value::Null).await, "erased");
 }

@@ -87,7 +87,7 @@ impl Deployment {
             ));
         }
         ensure!(
-            Box::pin(backup::needs_restore(&zones)).await?,
+            Box::pin(backup::needs_restore(&zones, options)).await?,
             "the target is not empty: this backup was already restored to it"
         );
         self.record().save(Some(&founding)).await?;

@@ -124,6 +124,7 @@ impl LocalData {
         services: Option<&Path>,
     ) -> anyhow::Result<Option<Self>> {
         let Some(data) = Data::try_open(dir)? else { return Ok(None) };
+        backup_zone::ensure_same_user(dir)?;
         let loaded = data.world(None)?;
         let services = match services {
             Some(file) => Services::read(Some(file))?,
@@ -260,11 +261,13 @@ fn setting_names(zone: &str) -> Vec<String> {
 }
 
 /// Restores verified backups into an empty data directory, or completes an interrupted restore.
+/// A drill calls `inspect` for each zone, and leaves a directory that cannot be started.
 pub(crate) async fn restore(
     dir: &Path,
     services: Services,
     backups: &[Backup],
     options: &backup::RestoreOptions,
+    mut inspect: impl AsyncFnMut(&ZoneAccess, &Backup) -> anyhow::Result<()>,
 ) -> anyhow::Result<backup::Repeated> {
     let mut backups: Vec<&Backup> = backups.iter().collect();
     backups.sort_by_key(|backup| backup.manifest().summary().created_ms);
@@ -285,6 +288,17 @@ pub(crate) async fn restore(
     }
     // The first check leaves a rejected target untouched, and the second one holds the lock.
     check_empty(dir, &world, &marker)?;
+    backup_zone::ensure_same_user(dir)?;
+    if backup_zone::has_buckets(&services) {
+        for original in witnesses::other_copies(dir, founding.mesh_id).values() {
+            ensure!(
+                Data::try_open(original)?.is_some(),
+                "the mesh in {} is still running, and may use these buckets. Stop it, or use \
+                 `hearth backup drill`",
+                original.display()
+            );
+        }
+    }
     let services = of_local_mesh(services);
     for backup in &backups {
         let folders = |region| Some(folders_in(dir.join(world.region_name(region))));
@@ -305,6 +319,13 @@ pub(crate) async fn restore(
         zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));
     }
     let repeated = Box::pin(backup::restore(&zones, options)).await?;
+    if options.is_drill {
+        for (zone, backup) in &zones {
+            Box::pin(inspect(zone, backup)).await?;
+        }
+        target.store.close();
+        return Ok(repeated);
+    }
     target.store.close();
     copies::assign_id(dir)?;
     witnesses::check_restored(&store_options(dir, &target.world))?;
@@ -332,6 +353,11 @@ pub(crate) async fn restore(
     fs::remove_file(dir.join(RESTORE_MARKER))?;
     fs::File::open(dir)?.sync_all()?;
     Ok(repeated)
+}
+
+/// Deletes the record that a drill has made outside its directory.
+pub(crate) fn forget_drill(dir: &Path) {
+    witnesses::remove_record(dir);
 }
 
 /// Returns the configuration files of backups, which always include [`WORLD`]. The newest version

@@ -75,7 +75,7 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// Refuses a superseded copy before it starts a new era, and a zone that has lost its whole
+    /// For a store that has lost data. Refuses a superseded copy before it starts a new era, and a zone that has lost its whole
     /// database, whose next backup would be empty. A copy from before the first backup may still get
     /// its identity from the destination, and is left to [`Schedule::attach`].
     pub(super) async fn check_owner(&self, resources: &Resources) -> anyhow::Result<()> {
@@ -83,7 +83,12 @@ impl Schedule {
             let store = resources.store.store(zone.regions[0]);
             let Ok(identity) = Identity::read(&*store, zone).await else { continue };
             if identity.is_some() {
-                self.check(Box::pin(check_destination(&self.to, resources, zone))).await?;
+                let checked = Box::pin(check_destination(&self.to, resources, zone));
+                if let Ok(Err(error)) = tokio::time::timeout(CHECK_TIMEOUT, checked).await
+                    && error.is::<NotOwner>()
+                {
+                    return Err(concise(error).context(format!("--backup-to {}", self.to.url)));
+                }
             }
             ensure!(
                 identity.is_some() || !self.history.last_success_ms.contains_key(&zone.name),
@@ -111,13 +116,14 @@ impl Schedule {
         Ok(())
     }
 
-    /// Ignores the outage of a destination that has worked before. That is no mistake in the
-    /// command, and must not keep the server down after a reboot.
+    /// Ignores the outage or the loss of a destination that has worked before. That is no mistake in
+    /// the command, and must not keep the server down after a reboot. The backups report it.
     async fn check(&self, check: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
         let outcome = tokio::time::timeout(CHECK_TIMEOUT, check).await;
         let outcome = outcome.context("the destination does not respond").flatten();
-        let is_refused = outcome.as_ref().is_err_and(anyhow::Error::is::<NotOwner>);
-        if !is_refused && !self.history.last_success_ms.is_empty() {
+        let refusal = outcome.as_ref().err().and_then(anyhow::Error::downcast_ref);
+        let is_superseded = matches!(refusal, Some(NotOwner::Superseded { .. }));
+        if is_superseded || !self.history.last_success_ms.is_empty() {
             return Ok(());
         }
         outcome.map_err(concise).with_context(|| format!("--backup-to {}", self.to.url))

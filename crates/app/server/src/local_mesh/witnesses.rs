@@ -52,6 +52,14 @@ pub(super) fn last_record(dir: &Path) -> Option<String> {
     fs::read_to_string(dir.join(RECORD)).ok()
 }
 
+/// Deletes the record of a data directory that never served.
+pub(super) fn remove_record(dir: &Path) {
+    if let Some((root, name)) = witness_dir().zip(last_record(dir)) {
+        // If this fails, the record expires.
+        _ = fs::remove_dir_all(root.join(name));
+    }
+}
+
 /// Returns whether a data directory last ran at another path, or has no record on this machine.
 pub(super) fn may_be_snapshot(dir: &Path, mesh_id: MeshId) -> io::Result<bool> {
     let name = record_name(&dir.canonicalize()?, mesh_id);

@@ -47,11 +47,8 @@ async fn a_move_does_not_lock_out_a_server_that_has_run_again_unless_that_is_con
     Box::pin(create(&server.zone, repository, &options, &Settings::new())).await.unwrap();
     let deployment = server.restored().await;
     server.back_up().await;
-    let superseding = |supersede| CreateOptions {
-        id: new_id(),
-        claimant: Claimant::Deployment { supersede },
-        ..CreateOptions::default()
-    };
+    let superseding =
+        |supersede| CreateOptions { id: new_id(), supersede, ..CreateOptions::default() };
     let options = superseding(None);
     let refused = Box::pin(create(&deployment.zone, repository, &options, &Settings::new())).await;
     assert!(refused.unwrap_err().to_string().contains("--supersede"));

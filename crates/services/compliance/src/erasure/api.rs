@@ -336,13 +336,8 @@ impl Api<'_> {
 
     async fn view(&self, id: &ErasureId, record: Record) -> Result<Erasure, Refusal> {
         let (context, zone) = (&self.shared.context, zone_of(self.shared, self.tenant)?);
-        let mut kept = vec!["audit"];
-        if record.has_reports && context.keeps_reports(self.tenant, &id.to_string()).await? {
-            kept.push("reports");
-        }
-        if record.holds.is_kept(self.shared, self.tenant, self.sees_confidential).await? {
-            kept.push("legal_hold");
-        }
+        let kept =
+            super::kept(self.shared, self.tenant, id, &record, self.sees_confidential).await?;
         let state = match (record.hidden_ms, record.purged_ms) {
             (None, _) => ErasureState::Pending,
             (Some(_), None) => ErasureState::Hidden,

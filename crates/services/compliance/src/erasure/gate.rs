@@ -169,15 +169,24 @@ impl Gate {
 }
 
 /// Makes the edges discard the subjects that they received before a restore, and refuse the tokens
-/// of the logins that it has lost. The periods are in the order of their restores.
-pub(crate) fn announce_restore(shared: &Shared, tenant: &TenantId, lost_periods: Vec<(u64, u64)>) {
+/// of the logins that it has lost.
+pub(crate) fn announce_restore(
+    shared: &Shared,
+    tenant: &TenantId,
+    restored_ms: u64,
+    lost_periods: Vec<(u64, u64)>,
+) {
     shared.erasures.gate.with(tenant, |list| {
-        list.restored_ms = lost_periods.last().map_or(0, |(_, restored_ms)| *restored_ms);
+        list.restored_ms = restored_ms;
         list.lost_periods = lost_periods;
     });
 }
 
 pub(super) async fn poll(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    if restores::is_ledger_unreachable(shared, &call.head.tenant) {
+        // As if this service were down. That also fails if the store has an unchecked restore.
+        return super::stored_lists(shared.context.clone()).call(call).await;
+    }
     let PollQuery { cursor, fresh } = call.parameters()?;
     let (gate, tenant) = (&shared.erasures.gate, &call.head.tenant);
     let reader = gate.with(tenant, |list| list.reader.clone());

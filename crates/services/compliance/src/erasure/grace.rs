@@ -214,7 +214,11 @@ impl<'a> Grace<'a> {
                 }
                 Phase::Waiting if unix_ms() < request.effective_ms() => return Ok(Some(scheduled)),
                 Phase::Waiting | Phase::Due if is_held => return Ok(Some(scheduled)),
-                Phase::Waiting => Some(Phase::Due),
+                Phase::Waiting if request.delay_ms == 0 => Some(Phase::Due),
+                Phase::Waiting => {
+                    let now_ms = crate::clock::confirmed_ms(self.shared, self.tenant).await?;
+                    Some(if now_ms < request.effective_ms() { Phase::Waiting } else { Phase::Due })
+                }
                 Phase::Due => self.start(&scheduled).await.map(|()| None)?,
                 Phase::Cancelled { by, ts_ms } => {
                     self.record(ts_ms, Decision::Cancellation { erasure_id: id.to_string() })

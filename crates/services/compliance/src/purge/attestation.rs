@@ -11,6 +11,9 @@ use crate::{Shared, erasure, signing};
 
 /// Small enough for a region to attest within one call.
 const BATCH_MAX: usize = 32;
+/// The places outside Hearth's view that may keep a copy. See `docs/guides/data-protection.md`.
+const NOT_CHECKED: &[&str] =
+    &["snapshots", "bucket_replicas", "gcs_and_azure_versions", "copies_of_backups", "receivers"];
 
 /// Erasures of one tenant that were hidden before a purge began.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -63,6 +66,8 @@ pub(super) async fn sign(
             "regions": regions,
             "purged_ms": purged_ms,
             "backups_until_ms": purged_ms + zone.backups_kept.as_millis() as u64,
+            "kept": hidden.kept,
+            "not_checked": NOT_CHECKED,
         });
         match hidden.id.subject() {
             Some(subject) => claims["subject"] = json!(subject),

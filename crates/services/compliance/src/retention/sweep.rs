@@ -21,7 +21,7 @@ use super::scan::{Chats, tenant_of_chat};
 use super::{Policy, Schedule};
 use crate::jobs::{self, Outcome};
 use crate::zone_scan::unreadable;
-use crate::{Shared, holds, restores};
+use crate::{Shared, clock, holds, restores};
 
 /// Maximum number of conversations that are swept concurrently.
 const CONCURRENCY: usize = 32;
@@ -279,9 +279,11 @@ impl Sweep<'_> {
         if is_placing {
             return Err(postponed("a legal hold is being placed"));
         }
-        let (now_ms, is_new) = (unix_ms(), batch.end_seq > floor && self.repeated.is_none());
-        if is_new && !is_due(&schedule.in_force(now_ms), last, now_ms) {
-            return Err(postponed("the policy has changed"));
+        if batch.end_seq > floor && self.repeated.is_none() {
+            let now_ms = Box::pin(clock::confirmed_ms(shared, tenant)).await?;
+            if !is_due(&schedule.in_force(now_ms), last, now_ms) {
+                return Err(postponed("the policy has changed"));
+            }
         }
         let entry = entries.first().filter(|entry| entry.seq() == Some(batch.end_seq - 1));
         let entry = entry.ok_or_else(|| postponed("a change has not been replicated yet"))?;

@@ -1,9 +1,8 @@
-//! [S3 Object Lock]. `object_store` has no API for locks or versions, so this module uses it only
+//! Versions and [S3 Object Lock]. `object_store` has no API for locks or versions, so this module uses it only
 //! to sign the requests.
 //!
 //! [S3 Object Lock]: https://docs.aws.amazon.com/AmazonS3/latest/userguide/object-lock.html
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use object_store::client::HttpClient;
 use object_store::signer::{SignedUrlOptions, Signer as _};
 use ring::digest;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use wire::command::Refusal;
 
 use super::REQUEST_TIMEOUT;
@@ -39,6 +39,18 @@ struct Versions {
     #[serde(default)]
     delete_marker: Vec<Version>,
     is_truncated: bool,
+    #[serde(default)]
+    next_key_marker: String,
+    #[serde(default)]
+    next_version_id_marker: String,
+}
+
+/// A `GetBucketVersioning` response. A bucket that was never versioned has no status.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Versioning {
+    #[serde(default)]
+    status: String,
 }
 
 #[derive(Deserialize)]
@@ -46,6 +58,7 @@ struct Versions {
 struct Version {
     key: String,
     version_id: String,
+    is_latest: Option<bool>,
 }
 
 #[boxed_async]
@@ -66,12 +79,9 @@ impl ObjectLock for S3Lock {
     }
 
     async fn destroy(&self, prefix: &Path) -> Result<(), Refusal> {
-        let (root, prefix) = (Path::default(), format!("{prefix}/"));
-        let query = [("versions", ""), ("prefix", prefix.as_str())];
+        let prefix = format!("{prefix}/");
         loop {
-            let page = self.send(Method::GET, &root, &query, String::new()).await?;
-            let page: Versions =
-                quick_xml::de::from_reader(page.as_ref()).map_err(|error| unavailable(&error))?;
+            let page: Versions = self.get(&[("versions", ""), ("prefix", &prefix)]).await?;
             // Servers backed by a file system also list directories.
             for version in page.version.iter().filter(|it| !it.key.ends_with('/')) {
                 let query = [("legal-hold", ""), ("versionId", version.version_id.as_str())];
@@ -86,9 +96,41 @@ impl ObjectLock for S3Lock {
             }
         }
     }
+
+    async fn destroy_earlier_versions(&self, prefix: &Path) -> Result<(), Refusal> {
+        if self.get::<Versioning>(&[("versioning", "")]).await?.status.is_empty() {
+            return Ok(());
+        }
+        let prefix = format!("{prefix}/");
+        let query = [("versions", ""), ("prefix", prefix.as_str())];
+        let mut page: Versions = self.get(&query).await?;
+        loop {
+            // The next page is read first, because it starts at a version of this one.
+            let mut next = None;
+            if page.is_truncated {
+                let markers = [
+                    ("key-marker", page.next_key_marker.as_str()),
+                    ("version-id-marker", page.next_version_id_marker.as_str()),
+                ];
+                next = Some(self.get(&[query, markers].concat()).await?);
+            }
+            // Delete markers have no content, and deleting one could bring an object back.
+            for version in page.version.iter().filter(|it| it.is_latest == Some(false)) {
+                self.delete(version).await?;
+            }
+            let Some(next) = next else { return Ok(()) };
+            page = next;
+        }
+    }
 }
 
 impl S3Lock {
+    /// Requests information about the bucket.
+    async fn get<T: DeserializeOwned>(&self, query: &[(&str, &str)]) -> Result<T, Refusal> {
+        let xml = self.send(Method::GET, &Path::default(), query, String::new()).await?;
+        quick_xml::de::from_reader(xml.as_ref()).map_err(|error| unavailable(&error))
+    }
+
     async fn delete(&self, version: &Version) -> Result<(), Refusal> {
         let query = [("versionId", version.version_id.as_str())];
         self.send(Method::DELETE, &version.path()?, &query, String::new()).await.map(drop)
@@ -115,10 +157,11 @@ impl S3Lock {
         let status = response.status();
         if !status.is_success() {
             let message = format!(
-                "an Object Lock request returned {status}; check the permissions, and that the \
-                 bucket has Object Lock enabled"
+                "the bucket answered a request for {} with {status}; check its permissions, \
+                 and that no version is locked by a default retention",
+                query.first().map_or("", |(name, _)| name)
             );
-            return Err(unavailable(&io::Error::other(message)));
+            return Err(Refusal { message: message.clone(), ..unavailable(&message) });
         }
         response.into_body().bytes().await.map_err(|error| unavailable(&error))
     }

@@ -4,7 +4,8 @@
 //! **Free space.** Below the reserve, a replica signals that new writes should be rejected
 //! ([`Disk::is_low`], [`Store::rejects_writes`](crate::Store::rejects_writes)). The engine then
 //! still has space for the tables, leases and progress marks that it must write. New writes are
-//! accepted again when the free space exceeds the reserve by one eighth.
+//! accepted again when the free space exceeds the reserve by one eighth. Writes that free space may
+//! use three quarters of the reserve.
 //!
 //! An accepted frame takes most of its space later, when it is projected, flushed and compacted.
 //! That pending space of all replicas on a disk is added to the reserve. Under load, the disk is
@@ -31,6 +32,7 @@ use super::region_replica::{RegionReplica, Shared};
 use super::report::OpenError;
 use super::{RegionState, verifier};
 use crate::cell::Table;
+use crate::contract::WriteKind;
 use crate::quorum::Write;
 
 /// Initial delay between attempts to reopen a replica. It doubles after each failure.
@@ -173,7 +175,7 @@ impl Default for Retry {
 
 impl RegionReplica {
     /// Returns the reason why new writes are rejected, if they are.
-    pub(super) fn rejects_writes(&self) -> Option<String> {
+    pub(super) fn rejects_writes(&self, kind: WriteKind) -> Option<String> {
         if !self.disk.is_low() && !self.has_failed() {
             return None;
         }
@@ -182,7 +184,8 @@ impl RegionReplica {
             return Some(format!("the replica in {name} cannot be written: {reason}"));
         }
         let (free, reserve) = (self.disk.free().unwrap_or(0), self.disk.reserve());
-        self.disk.is_low().then(|| {
+        let is_spared = kind == WriteKind::Essential && free >= reserve / 4;
+        (self.disk.is_low() && !is_spared).then(|| {
             format!(
                 "the disk of the replica in {name} is full: {} MiB are free, and {} MiB are \
                  reserved besides {} MiB for pending writes",
@@ -220,7 +223,7 @@ impl RegionReplica {
             state: self.state(),
             free_bytes: self.disk.free(),
             reserve_bytes: self.disk.reserve() + self.disk.pending(),
-            rejection: self.rejects_writes(),
+            rejection: self.rejects_writes(WriteKind::Ordinary),
         }
     }
 

@@ -28,6 +28,7 @@ use super::recover::Opened;
 use super::replicated::Replicated;
 use super::{EmbeddedOptions, RegionState, generation, migrations, recovery_of, repair};
 use crate::cell::Cell;
+use crate::contract::WriteKind;
 use crate::purge::Purges;
 use crate::quorum::{ReplicaError, Sync, Write};
 
@@ -342,7 +343,9 @@ impl Shared {
 
     /// Advances the [`IdleFlush`] of every replica whose disk accepts writes.
     pub(super) fn flush_idle(&self) {
-        for replica in self.replicas().filter(|replica| replica.rejects_writes().is_none()) {
+        for replica in
+            self.replicas().filter(|replica| replica.rejects_writes(WriteKind::Ordinary).is_none())
+        {
             let Ok(engine) = replica.engine() else { continue };
             if let Err(error) = replica.idle_flush.lock().step(&engine) {
                 tracing::warn!(region = replica.region.0, %error, "failed to flush a memtable");

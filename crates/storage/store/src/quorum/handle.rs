@@ -20,7 +20,7 @@ use crate::cell::{
 };
 use crate::contract::{
     CoreKey, Leases, Log, Mark, Marks, Purge, PurgeOutcome, ShardGroup, Store, StoreError,
-    StoredRows,
+    StoredRows, WriteKind,
 };
 
 impl<R: Replicas> Coordinator<R> {
@@ -200,17 +200,18 @@ impl<R: Replicas> Store for Coordinator<R> {
         StoredRows(self)
     }
 
-    fn rejects_writes(&self, shard: ShardId) -> Option<String> {
+    fn rejects_writes(&self, shard: ShardId, kind: WriteKind) -> Option<String> {
         let zone = self.replicas.zone(shard.zone)?;
         let (regions, needed) = match shard.durability {
             Durability::MultiRegion => (&zone[..], zone.len() / 2 + 1),
             Durability::Region => (std::slice::from_ref(&self.target_region), 1),
         };
-        let reasons = regions.iter().filter_map(|&region| self.replicas.refusal_reason(region));
+        let reasons =
+            regions.iter().filter_map(|&region| self.replicas.refusal_reason(region, kind));
         let reason = reasons.last()?;
         let accepts_writes = |region: &&RegionId| {
             self.replicas.is_reachable(self.region, **region)
-                && self.replicas.refusal_reason(**region).is_none()
+                && self.replicas.refusal_reason(**region, kind).is_none()
         };
         (regions.iter().filter(accepts_writes).count() < needed).then_some(reason)
     }

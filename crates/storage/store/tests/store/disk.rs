@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hearth_store::StoreError;
+use hearth_store::WriteKind::Ordinary;
 use hearth_store::embedded::{Embedded, EmbeddedOptions, RegionState, Reserve};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
@@ -101,17 +102,25 @@ async fn a_disk_below_its_reserve_rejects_new_writes_until_space_is_freed() {
     let reserve = Reserve { bytes: 8 * MIB as u64, percent: 100 };
     let (embedded, _) = Embedded::open(options(dir.path(), reserve)).unwrap();
     let store = embedded.store(RegionId(2));
-    assert_eq!((store.rejects_writes(LOCAL), store.rejects_writes(MULTI_REGION)), (None, None));
+    assert_eq!(
+        (store.rejects_writes(LOCAL, Ordinary), store.rejects_writes(MULTI_REGION, Ordinary)),
+        (None, None)
+    );
     fill(&two, 6);
-    wait_until("the disk is below its reserve", || store.rejects_writes(LOCAL).is_some()).await;
-    let reason = store.rejects_writes(LOCAL).unwrap();
+    wait_until("the disk is below its reserve", || store.rejects_writes(LOCAL, Ordinary).is_some())
+        .await;
+    let reason = store.rejects_writes(LOCAL, Ordinary).unwrap();
     assert!(reason.contains("two is full") && reason.contains("8 MiB are reserved"), "{reason}");
-    assert_eq!(store.rejects_writes(MULTI_REGION), None, "two of three replicas accept writes");
+    assert_eq!(
+        store.rejects_writes(MULTI_REGION, Ordinary),
+        None,
+        "two of three replicas accept writes"
+    );
     // Writes in progress, and those needed to keep serving, still succeed.
     append(&embedded, RegionId(2), LOCAL, 0).await.unwrap();
     assert_eq!(embedded.status(RegionId(2)), RegionState::Open);
     std::fs::remove_file(two.join("ballast")).unwrap();
-    wait_until("the disk has free space", || store.rejects_writes(LOCAL).is_none()).await;
+    wait_until("the disk has free space", || store.rejects_writes(LOCAL, Ordinary).is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,9 +139,9 @@ async fn a_replica_that_failed_to_write_recovers_and_catches_up() {
         assert!(next_slot < 2_000, "the disk never filled up");
     }
     let store = embedded.store(RegionId(2));
-    let reason = store.rejects_writes(LOCAL).unwrap();
+    let reason = store.rejects_writes(LOCAL, Ordinary).unwrap();
     assert!(reason.contains("cannot be written: No space left"), "{reason}");
-    assert_eq!(store.rejects_writes(MULTI_REGION), None);
+    assert_eq!(store.rejects_writes(MULTI_REGION, Ordinary), None);
     let refused = append(&embedded, RegionId(2), LOCAL, 1).await.unwrap_err();
     assert!(
         matches!(refused, StoreError::Unavailable { .. }),
@@ -233,7 +242,7 @@ async fn an_io_error_stops_a_replica_until_the_disk_recovers() {
     fail::cfg("broken-disk", "return(72)").unwrap();
     let error = append(&embedded, two, local, 1).await.unwrap_err();
     assert_eq!(error, StoreError::Unknown, "the outcome of a write to a failing disk is unknown");
-    let reason = embedded.store(two).rejects_writes(local).unwrap();
+    let reason = embedded.store(two).rejects_writes(local, Ordinary).unwrap();
     assert!(reason.contains("Input/output error"), "{reason}");
     fail::remove("broken-disk");
     wait_until("the replica is open again", || embedded.status(two) == RegionState::Open).await;

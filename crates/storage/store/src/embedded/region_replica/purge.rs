@@ -26,7 +26,7 @@ use super::super::target::{Recording, Target};
 use super::super::{files, generation};
 use super::{CLOSE_WAIT, RegionReplica, RegionState, Scope, Shared, State};
 use crate::cell::{Cell, Table};
-use crate::contract::PurgeOutcome;
+use crate::contract::{PurgeOutcome, WriteKind};
 use crate::purge::Filter;
 use crate::quorum::ReplicaError;
 
@@ -106,7 +106,7 @@ impl Shared {
         let (target, old_closed) =
             replica.with(|open| Ok((open.committer.target.clone(), open.closed.clone())))?;
         let (recovery, dir) = (self.recovery_of(replica), &replica.dir);
-        replica.check_room()?;
+        let kind = replica.check_room()?;
         generation::remove_others(dir).map_err(io_error)?;
         let next = generation::current(dir).map_err(io_error)? + 1;
         let (engine, closed) =
@@ -114,7 +114,7 @@ impl Shared {
         let label = |number| generation::path(dir, number).join(files::LABEL);
         // The next start replaces a missing label.
         _ = std::fs::copy(label(next - 1), label(next));
-        let rewrite = Rewrite { shared: self, replica, target, copy: Arc::new(engine) };
+        let rewrite = Rewrite { shared: self, replica, target, copy: Arc::new(engine), kind };
         let switched = rewrite.run(filter, next, &closed);
         drop(rewrite);
         if switched.is_ok() && !old_closed.wait_blocking(CLOSE_WAIT) {
@@ -132,8 +132,12 @@ impl RegionReplica {
         self.state() == RegionState::Open
     }
 
-    /// Checks that a copy of the tables leaves the disk's reserve untouched.
-    fn check_room(&self) -> Result<(), ReplicaError> {
+    /// Checks that a copy of the tables leaves the disk's reserve untouched, so that it does not stop
+    /// the sends. If they have stopped already, the copy is attempted, because it may be small.
+    fn check_room(&self) -> Result<WriteKind, ReplicaError> {
+        if self.disk.is_low() {
+            return Ok(WriteKind::Essential);
+        }
         let (engine, health) = (self.engine()?, self.health());
         let tables: u64 = Table::ALL.iter().map(|&table| engine.table(table).disk_space()).sum();
         let needed = tables + health.reserve_bytes;
@@ -141,7 +145,7 @@ impl RegionReplica {
             let detail = format!("a purge needs {} MiB of free disk space", needed >> 20);
             return Err(ReplicaError::Damaged(detail));
         }
-        Ok(())
+        Ok(WriteKind::Ordinary)
     }
 }
 
@@ -151,6 +155,7 @@ struct Rewrite<'a> {
     replica: &'a RegionReplica,
     target: Arc<Mutex<Target>>,
     copy: Arc<Engine>,
+    kind: WriteKind,
 }
 
 impl Rewrite<'_> {
@@ -203,7 +208,7 @@ impl Rewrite<'_> {
     /// Writes cells and the recorded commits to the copy. Returns the size of those commits.
     fn write(&self, cells: &[Cell]) -> Result<usize, ReplicaError> {
         self.shared.measure_disks();
-        if let Some(rejection) = self.replica.rejects_writes() {
+        if let Some(rejection) = self.replica.rejects_writes(self.kind) {
             return Err(ReplicaError::Damaged(rejection));
         }
         // The cells become part of a recorded commit, and this ensures that there is one.

@@ -12,7 +12,7 @@ use wire::{Position, RegionId, ShardId, ZoneId};
 
 use super::{Completion, Heartbeats, RegionReplica, RegionState, Shared};
 use crate::cell::{self, Stored, Table};
-use crate::contract::PurgeOutcome;
+use crate::contract::{PurgeOutcome, WriteKind};
 use crate::purge::{Filter, Purges};
 use crate::quorum::{ReadStrategy, ReplicaError, Replicas, Scan, Sync, Write};
 
@@ -142,12 +142,12 @@ impl Replicas for Arc<Shared> {
         self.replica(to).is_some_and(|replica| replica.state() == RegionState::Open)
     }
 
-    fn refusal_reason(&self, region: RegionId) -> Option<String> {
+    fn refusal_reason(&self, region: RegionId, kind: WriteKind) -> Option<String> {
         let replica = self.replica(region)?;
         if replica.disk.is_measurement_due() {
             self.measure_disks();
         }
-        replica.rejects_writes()
+        replica.rejects_writes(kind)
     }
 
     fn committed(&self, shard: ShardId) -> Option<watch::Sender<Position>> {
