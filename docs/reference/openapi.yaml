@@ -4283,7 +4283,7 @@ components:
       additionalProperties: true
       properties:
         expires_at_ms: {"type": "integer", "description": "When that token expires, in Unix milliseconds.", "format": "int64", "minimum": 0}
-        refresh_token: {"type": "string", "description": "Obtains the next token. Using it more than 30 s after it was replaced ends the login."}
+        refresh_token: {"type": "string", "description": "Obtains the next token. Using it after its successor has been used ends the login."}
         token: {"type": "string", "description": "An identity token."}
         user_id: {"type": "string", "description": "The opaque user id."}
       examples:

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use wire::change::{Event, Recorded};
 use wire::command::{Actor, Command};
-use wire::command::{Amendment, Command, MeshCommand, UserCommand};
+use wire::command::{Amendment, MeshCommand, UserCommand};
 use wire::signal::{Signal, SignalDelivery};
 use wire::{ConversationId, Slot};
 

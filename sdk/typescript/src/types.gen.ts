@@ -6333,7 +6333,7 @@ export interface components {
         LoginResponse: {
             /** @description When that token expires, in Unix milliseconds. */
             expires_at_ms: number;
-            /** @description Obtains the next token. Using it more than 30 s after it was replaced ends the login. */
+            /** @description Obtains the next token. Using it after its successor has been used ends the login. */
             refresh_token: string;
             /** @description An identity token. */
             token: string;

@@ -76,7 +76,7 @@ async fn logins_work_after_the_restore_of_a_decision_from_the_future() {
     let tomorrow = (tasks::clock::unix_ms() + 80_000_000).to_string();
     eventually("the mirrored edit", || async {
         let mut names = fs::read_dir(&mirror).ok()?.flatten().map(|it| it.file_name());
-        names.find(|name| name.to_string_lossy() > tomorrow.as_str().into())
+        names.find(|name| *name.to_string_lossy() > *tomorrow)
     })
     .await;
     mesh.restart_with_clock("+0");

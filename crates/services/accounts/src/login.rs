@@ -16,8 +16,6 @@ use wire::{DeviceId, RegionId, Subject};
 
 use crate::credentials::digest;
 
-/// A replaced token still works for this long, for other tabs and lost responses.
-const GRACE_MS: u64 = 30_000;
 const IDLE_MS: u64 = 14 * 86_400_000;
 const LIFETIME_MS: u64 = 30 * 86_400_000;
 
@@ -32,7 +30,7 @@ pub(crate) struct Login {
     pub(crate) refreshed_ms: u64,
     key: String,
     generation: u64,
-    /// For each recent second, the first generation that was replaced in it.
+    /// The time and the generation of the last replacement. Only release 0.2.0 reads it.
     replaced: Vec<(u64, u64)>,
 }
 
@@ -92,19 +90,15 @@ impl Login {
         cutoffs.is_some_and(|it| it.token_cause(Some(&self.device), issued).is_some())
     }
 
-    /// Replaces one of this login's tokens. Returns `false` if that has happened too long ago.
+    /// Replaces one of this login's tokens. Returns `false` if its successor has been used. Until then
+    /// it gets the same successor again, because the response may have been lost.
     pub(crate) fn rotate(&mut self, token: &RefreshToken, now_ms: u64) -> bool {
-        self.replaced.retain(|(replaced_ms, _)| now_ms <= replaced_ms + GRACE_MS);
-        if token.generation < self.generation {
-            return self.replaced.first().is_some_and(|(_, oldest)| token.generation >= *oldest);
+        let successor = token.generation.saturating_add(1);
+        if successor < self.generation {
+            return false;
         }
-        match self.replaced.last_mut() {
-            Some((replaced_ms, _)) if *replaced_ms / 1_000 >= now_ms / 1_000 => {
-                *replaced_ms = now_ms.max(*replaced_ms);
-            }
-            Some(_) | None => self.replaced.push((now_ms, token.generation)),
-        }
-        self.generation = token.generation.saturating_add(1);
+        self.generation = successor;
+        self.replaced = vec![(now_ms, token.generation)];
         self.refreshed_ms = now_ms;
         true
     }
@@ -127,16 +121,13 @@ mod tests {
     }
 
     #[test]
-    fn each_replaced_token_has_its_own_grace_period() {
+    fn a_replaced_token_works_until_its_successor_is_used() {
         let mut login = login();
-        let [first, second] = [0, 20_000].map(|now_ms| {
-            let token = current(&login);
-            assert!(login.rotate(&token, now_ms));
-            token
-        });
-        assert!(login.rotate(&first, 30_000) && !login.rotate(&first, 30_001));
-        assert!(login.rotate(&second, 50_000) && !login.rotate(&second, 50_001));
-        assert_eq!(login.generation, 2);
+        let first = current(&login);
+        assert!(login.rotate(&first, 0) && login.rotate(&first, 86_400_000));
+        assert_eq!(login.generation, 1);
+        assert!(login.rotate(&current(&login), 86_400_001));
+        assert!(!login.rotate(&first, 86_400_002));
     }
 
     #[test]

@@ -67,7 +67,7 @@ pub struct LoginResponse {
     pub token: String,
     /// When that token expires, in Unix milliseconds.
     pub expires_at_ms: u64,
-    /// Obtains the next token. Using it more than 30 s after it was replaced ends the login.
+    /// Obtains the next token. Using it after its successor has been used ends the login.
     pub refresh_token: String,
 }
 
