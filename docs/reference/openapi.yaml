@@ -1762,6 +1762,19 @@ paths:
         "204":
           description: The webhook was deleted and its URL no longer works.
         default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/hooks/{hook_id}/resume:
+    post:
+      operationId: resumeHook
+      tags: [hooks]
+      summary: Resume a paused incoming webhook
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - { name: hook_id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "204":
+          description: Its URL works again.
+        default: { $ref: "#/components/responses/Problem" }
   /v1/hooks/{secret}:
     post:
       operationId: postToHook
@@ -1994,6 +2007,19 @@ paths:
         "204":
           description: The bot was deleted, along with its token, sessions and subscriptions.
         default: { $ref: "#/components/responses/Problem" }
+  /v1/bots/{user}/resume:
+    post:
+      operationId: resumeBot
+      tags: [hooks]
+      summary: Resume a paused bot
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "204":
+          description: Its token works again.
+        default: { $ref: "#/components/responses/Problem" }
   /v1/bots/{user}/token:
     post:
       operationId: replaceBotToken
@@ -2222,6 +2248,19 @@ paths:
       responses:
         "204":
           description: Its code no longer works.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/invitations/{id}/resume:
+    post:
+      operationId: resumeInvitation
+      tags: [accounts]
+      summary: Resume a paused invitation
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "204":
+          description: Its code works again.
         default: { $ref: "#/components/responses/Problem" }
   # moderation
   /v1/reports:
@@ -3082,16 +3121,17 @@ components:
     Bot:
       type: "object"
       description: "A bot user."
-      required: ["user_id", "name", "created_by", "created_ms"]
+      required: ["user_id", "name", "created_by", "created_ms", "paused"]
       additionalProperties: true
       properties:
         created_by: {"type": "string", "description": "The admin who created the bot or last replaced its token."}
         created_ms: {"type": "integer", "description": "When the bot was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         name: {"type": ["string", "null"], "description": "The display name."}
+        paused: {"type": "boolean", "description": "Whether its token is rejected because its creator was signed out, demoted or suspended.", "readOnly": true}
         token: {"type": "string", "description": "The bot's token. Returned only on creation."}
         user_id: {"type": "string"}
       examples:
-        - {"created_by": "alice", "created_ms": 1767225600123, "name": "Echo", "user_id": "bot:55ccc0756b6b64e8"}
+        - {"created_by": "alice", "created_ms": 1767225600123, "name": "Echo", "paused": false, "user_id": "bot:55ccc0756b6b64e8"}
     BotList:
       type: "object"
       description: "Response to `GET /v1/bots`."
@@ -3100,7 +3140,7 @@ components:
       properties:
         bots: {"type": "array", "items": {"$ref": "#/components/schemas/Bot"}}
       examples:
-        - {"bots": [{"created_by": "alice", "created_ms": 1767225600123, "name": "Echo", "user_id": "bot:55ccc0756b6b64e8"}]}
+        - {"bots": [{"created_by": "alice", "created_ms": 1767225600123, "name": "Echo", "paused": false, "user_id": "bot:55ccc0756b6b64e8"}]}
     ChangeMembers:
       type: "object"
       description: "Request body of `POST /v1/groups/{id}/members`."
@@ -3886,17 +3926,18 @@ components:
     Hook:
       type: "object"
       description: "An incoming webhook."
-      required: ["hook_id", "user_id", "name", "created_by", "created_ms"]
+      required: ["hook_id", "user_id", "name", "created_by", "created_ms", "paused"]
       additionalProperties: true
       properties:
         created_by: {"type": "string"}
         created_ms: {"type": "integer", "description": "When the webhook was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         hook_id: {"type": "string"}
         name: {"type": ["string", "null"], "description": "The default `username` of its messages."}
+        paused: {"type": "boolean", "description": "Whether its posts are rejected because its creator was signed out or suspended."}
         url: {"type": "string", "description": "The secret URL. Returned only on creation."}
         user_id: {"type": "string", "description": "The `sender` of the webhook's messages."}
       examples:
-        - {"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "user_id": "hook:fe71e094a1c22f66"}
+        - {"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "paused": false, "user_id": "hook:fe71e094a1c22f66"}
     HookList:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/hooks`."
@@ -3905,7 +3946,7 @@ components:
       properties:
         hooks: {"type": "array", "items": {"$ref": "#/components/schemas/Hook"}}
       examples:
-        - {"hooks": [{"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "user_id": "hook:fe71e094a1c22f66"}]}
+        - {"hooks": [{"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "paused": false, "user_id": "hook:fe71e094a1c22f66"}]}
     Identities:
       type: "object"
       description: "Response to `POST /v1/identities/query`."
@@ -3988,17 +4029,18 @@ components:
         - {"conversations": [], "next": null}
     InvitationEntry:
       type: "object"
-      description: "An invitation that can still be used."
-      required: ["invitation_id", "uses", "max_uses", "created_ms", "expires_at_ms"]
+      description: "An invitation that has neither expired nor been used up."
+      required: ["invitation_id", "uses", "max_uses", "created_ms", "expires_at_ms", "paused"]
       additionalProperties: true
       properties:
         created_ms: {"type": "integer", "description": "When it was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         expires_at_ms: {"type": "integer", "description": "When the code expires, in Unix milliseconds.", "format": "int64", "minimum": 0}
         invitation_id: {"type": "string", "description": "Identifies the invitation. It is not a secret."}
         max_uses: {"type": "integer", "description": "The number of accounts that it can create in total.", "format": "int64", "minimum": 0}
+        paused: {"type": "boolean", "description": "Whether the code is rejected because its creator was signed out, demoted, suspended or erased."}
         uses: {"type": "integer", "description": "The number of accounts that it has created.", "format": "int64", "minimum": 0}
       examples:
-        - {"created_ms": 1767225600000, "expires_at_ms": 1767830400000, "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957", "max_uses": 10, "uses": 2}
+        - {"created_ms": 1767225600000, "expires_at_ms": 1767830400000, "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957", "max_uses": 10, "paused": false, "uses": 2}
     InvitationResponse:
       type: "object"
       description: "Response to `POST /v1/invitations`."
@@ -4024,16 +4066,17 @@ components:
     InviteEntry:
       type: "object"
       description: "An invite link. Its code is not stored, so it cannot be listed."
-      required: ["invite_id", "invited_by", "expires_at_ms", "uses"]
+      required: ["invite_id", "invited_by", "expires_at_ms", "uses", "paused"]
       additionalProperties: true
       properties:
         expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "format": "int64", "minimum": 0}
         invite_id: {"type": "string", "description": "The id with which the link can be revoked. It cannot be used to join."}
         invited_by: {"type": "string", "description": "The creator of the link."}
         max_uses: {"type": "integer", "description": "Maximum number of users who may join with the link. Absent if unlimited.", "format": "int64", "minimum": 0}
+        paused: {"type": "boolean", "description": "Whether the link is rejected because its creator was signed out or suspended."}
         uses: {"type": "integer", "description": "Number of users who have joined with the link.", "format": "int64", "minimum": 0}
       examples:
-        - {"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "uses": 3}
+        - {"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "paused": false, "uses": 3}
     InvitePreview:
       type: "object"
       description: "Response to `GET /v1/invites/{code}`."
@@ -4064,7 +4107,7 @@ components:
       properties:
         invites: {"type": "array", "description": "The links that can currently be used, oldest first.", "items": {"$ref": "#/components/schemas/InviteEntry"}}
       examples:
-        - {"invites": [{"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "uses": 3}]}
+        - {"invites": [{"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "paused": false, "uses": 3}]}
     IssuerEntry:
       type: "object"
       description: "An identity provider that supports the authorization code flow with PKCE."
@@ -5198,7 +5241,7 @@ components:
     Subscription:
       type: "object"
       description: "An outgoing webhook."
-      required: ["subscription_id", "url", "events", "conversation_id", "state", "last_error", "lag_ms", "created_by", "created_ms"]
+      required: ["subscription_id", "url", "events", "conversation_id", "state", "paused", "last_error", "lag_ms", "created_by", "created_ms"]
       additionalProperties: true
       properties:
         conversation_id: {"description": "Null if the subscription covers the whole tenant.", "anyOf": [{"$ref": "#/components/schemas/ConversationId"}, {"type": "null"}]}
@@ -5209,12 +5252,13 @@ components:
         lag_ms: {"type": "integer", "description": "The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.", "format": "int64", "minimum": 0}
         last_error: {"description": "The latest failed attempt to deliver an event. It remains after later attempts succeed.", "anyOf": [{"$ref": "#/components/schemas/DeliveryError"}, {"type": "null"}]}
         missed_since_ms: {"type": "integer", "description": "Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left, or its creator had left. It is the time when that first happened, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        paused: {"type": "boolean", "description": "Whether its events are held back because its creator was signed out, demoted or suspended."}
         secret: {"type": "string", "description": "The signing secret. Returned only on creation."}
-        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `revoked`: The creator is a bot that another admin has taken over, which ends the subscription, or a person whose token was revoked, which holds events back until a `resume`.\n- `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role.\n- `failing`: An attempt has failed, and events are waiting for a retry.\n- `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.", "x-extensible-enum": ["active", "gone", "left", "revoked", "demoted", "failing", "expired"]}
+        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.\n- `revoked`: The token that created it was revoked. Events are held back until a `resume`.\n- `demoted`: Its creator needed the `tenant_admin` role, and has lost it. Events are held back until they regain it, or until a `resume`.\n- `failing`: An attempt has failed, and events are waiting for a retry.\n- `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.", "x-extensible-enum": ["active", "gone", "left", "revoked", "demoted", "failing", "expired"]}
         subscription_id: {"type": "string"}
         url: {"type": "string"}
       examples:
-        - {"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "lag_ms": 0, "last_error": null, "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}
+        - {"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "lag_ms": 0, "last_error": null, "paused": false, "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}
     SubscriptionList:
       type: "object"
       description: "Response to `GET /v1/subscriptions`."
@@ -5223,7 +5267,7 @@ components:
       properties:
         subscriptions: {"type": "array", "items": {"$ref": "#/components/schemas/Subscription"}}
       examples:
-        - {"subscriptions": [{"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "lag_ms": 0, "last_error": null, "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}]}
+        - {"subscriptions": [{"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "lag_ms": 0, "last_error": null, "paused": false, "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}]}
     SubscriptionTest:
       type: "object"
       description: "The result of delivering a test event."

@@ -118,6 +118,14 @@ impl Auth {
         self.roles.observe(&self.env, claims);
     }
 
+    /// Removes the role `tenant_admin` from a token if a newer one of its user lacks it. Call it before
+    /// the token creates anything that outlives it.
+    pub(crate) fn apply_demotion(&self, claims: &mut Claims) {
+        if self.roles.is_demoted(claims) {
+            claims.roles.retain(|role| role != wire::service::TENANT_ADMIN);
+        }
+    }
+
     /// Returns whether a user is not erased, suspended or a deleted bot. Unlike
     /// [`Self::check_account`], this queries the services and uses the caches only if that fails.
     ///

@@ -40,9 +40,9 @@ BlockedPayload:
 BlocksResponse:
   - {user_ids: [mallory]}
 Bot:
-  - {user_id: 'bot:55ccc0756b6b64e8', name: Echo, created_by: alice, created_ms: 1767225600123}
+  - {user_id: 'bot:55ccc0756b6b64e8', name: Echo, created_by: alice, created_ms: 1767225600123, paused: false}
 BotList:
-  - {bots: [{user_id: 'bot:55ccc0756b6b64e8', name: Echo, created_by: alice, created_ms: 1767225600123}]}
+  - {bots: [{user_id: 'bot:55ccc0756b6b64e8', name: Echo, created_by: alice, created_ms: 1767225600123, paused: false}]}
 ChangeMembers:
   - {add: [dave], remove: [bob], roles: {carol: admin}}
 ChangePassword:
@@ -156,9 +156,9 @@ HelloLimits:
 HistoryResponse:
   - {messages: [], head_seq: 0, first_seq: 1, ver: 1, has_more: false}
 Hook:
-  - {hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}
+  - {hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123, paused: false}
 HookList:
-  - {hooks: [{hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}]}
+  - {hooks: [{hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123, paused: false}]}
 Identities:
   - {identities: [{user_id: bob, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=, former_keys: [], deleted_devices: [tablet]}]}
 IdentityDevice:
@@ -172,19 +172,19 @@ InboxEntry:
 InboxResponse:
   - {conversations: [], next: null}
 InvitationEntry:
-  - {invitation_id: a83b1c5d7f9024e6b8d0a2c4f6183957, uses: 2, max_uses: 10, created_ms: 1767225600000, expires_at_ms: 1767830400000}
+  - {invitation_id: a83b1c5d7f9024e6b8d0a2c4f6183957, uses: 2, max_uses: 10, created_ms: 1767225600000, expires_at_ms: 1767830400000, paused: false}
 InvitationResponse:
   - {invitation_id: a83b1c5d7f9024e6b8d0a2c4f6183957, code: c41f9b7a02d35e68a1b4c7d0f3a69258, url: 'https://chat.example/#invitation=c41f9b7a02d35e68a1b4c7d0f3a69258', expires_at_ms: 1767830400000}
 InvitationsResponse:
   - {invitations: [], next: null}
 InviteEntry:
-  - {invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3}
+  - {invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3, paused: false}
 InvitePreview:
   - {name: lighthouse keepers, member_count: 3, invited_by: alice}
 InviteResponse:
   - {code: inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, url: 'http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6', expires_at_ms: 1767312000000}
 InvitesResponse:
-  - {invites: [{invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3}]}
+  - {invites: [{invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3, paused: false}]}
 IssuerEntry:
   - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:
@@ -365,9 +365,9 @@ StreamTokenRequest:
 StreamTokenResponse:
   - {token: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl, expires_at_ms: 1767225660000, url: 'ws://127.0.0.1:8080/v1/stream'}
 Subscription:
-  - {subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, last_error: null, lag_ms: 0, created_by: alice, created_ms: 1767225600123}
+  - {subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, last_error: null, lag_ms: 0, created_by: alice, created_ms: 1767225600123, paused: false}
 SubscriptionList:
-  - {subscriptions: [{subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, last_error: null, lag_ms: 0, created_by: alice, created_ms: 1767225600123}]}
+  - {subscriptions: [{subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, last_error: null, lag_ms: 0, created_by: alice, created_ms: 1767225600123, paused: false}]}
 SubscriptionTest:
   - {delivered: true, status: 204, error: null}
 SuspendUser:

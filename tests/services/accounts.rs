@@ -166,7 +166,7 @@ async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
     Box::pin(a_renamed_account_is_found_by_its_username(&root.user)).await;
     let listed = root.user.list("/v1/accounts?limit=3", "accounts").await;
     assert_eq!(listed.len(), 7, "{listed:?}");
-    Box::pin(invitations_end_with_a_sign_out(&here, &root)).await;
+    Box::pin(invitations_pause_with_a_sign_out(&here, &root)).await;
     Box::pin(reset_codes_survive_a_logout_but_not_a_lost_device(&here, &root)).await;
     let secret = root.refresh_token.split('.').nth(1).unwrap();
     markers::assert_absent(mesh.dir(), &[PASSWORD, &setup, secret], "argon2id");
@@ -318,7 +318,7 @@ async fn logins_end_with_their_tokens(here: &Visitor, there: &Visitor, root: &Lo
     there.assert_ended(&refreshed).await;
 }
 
-async fn invitations_end_with_a_sign_out(here: &Visitor, root: &Login) {
+async fn invitations_pause_with_a_sign_out(here: &Visitor, root: &Login) {
     let laptop = here.join(root, "gus").await;
     assert_eq!(root.set_roles(&laptop, &["tenant_admin"]).await, 200);
     let revoked = laptop.invite().await;
@@ -336,7 +336,12 @@ async fn invitations_end_with_a_sign_out(here: &Visitor, root: &Login) {
     assert_eq!(statuses().await, [409, 403]);
     laptop.user.request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
     assert_eq!(statuses().await, [403, 403]);
-    assert_eq!(root.user.get("/v1/invitations").await["invitations"], json!([]));
+    for listed in root.user.list("/v1/invitations?limit=9", "invitations").await {
+        assert_eq!(listed["paused"], true);
+        let path = format!("/v1/invitations/{}/resume", text(&listed["invitation_id"]));
+        root.user.request_ok("POST", &path, Value::Null).await;
+    }
+    assert_eq!(statuses().await, [409, 409]);
     assert_eq!(root.set_roles(&laptop, &[]).await, 200);
 }
 

@@ -45,9 +45,10 @@ pub(super) fn router() -> Router<Arc<Shared>> {
         .route("/v1/password-resets", post(open(Operation::Reset)))
         .route("/v1/accounts/me/password", put(change_password))
         .route("/v1/accounts/{user}", patch(set_roles))
-        .route("/v1/accounts/{user}/reset", post(to("create_reset")))
-        .route("/v1/invitations", post(to("invite")).get(to("invitations")))
+        .route("/v1/accounts/{user}/reset", post(to("create_reset").granting()))
+        .route("/v1/invitations", post(to("invite").granting()).get(to("invitations")))
         .route("/v1/invitations/{id}", delete(to("revoke_invitation")))
+        .route("/v1/invitations/{id}/resume", post(to("resume_invitation").granting()))
 }
 
 /// The operations that need no token.

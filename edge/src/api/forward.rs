@@ -51,6 +51,7 @@ pub(super) struct Forward {
     is_streaming: bool,
     is_send: bool,
     needs_devices: bool,
+    is_granting: bool,
     own_erasure: Option<OwnErasure>,
     officers: Option<AdmitsOfficers>,
     weight: RequestWeight,
@@ -72,6 +73,7 @@ pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward
         is_streaming: false,
         is_send: false,
         needs_devices: false,
+        is_granting: false,
         own_erasure: None,
         officers: None,
         weight: RequestWeight::SERVICE_CALL,
@@ -115,6 +117,11 @@ impl Forward {
     /// Passes on the devices of the user whose takeout is requested, which only edges know.
     pub(super) fn with_devices(self) -> Self {
         Self { needs_devices: true, ..self }
+    }
+
+    /// Marks a route that creates or resumes something that outlives the caller's token.
+    pub(super) fn granting(self) -> Self {
+        Self { is_granting: true, ..self }
     }
 
     /// Transforms the reply before it is sent to the client.
@@ -205,7 +212,10 @@ impl Forward {
             if self.own_erasure.is_some() {
                 parts.extensions.insert(AdmitsErased);
             }
-            let claims = authenticate_request(shared, parts).await?;
+            let mut claims = authenticate_request(shared, parts).await?;
+            if self.is_granting {
+                shared.auth.apply_demotion(&mut claims);
+            }
             if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
                 permits.mark_forwarded();
             }

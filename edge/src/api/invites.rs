@@ -8,11 +8,13 @@ use axum::Json as JsonResponse;
 use axum::extract::{Request, State};
 use futures_util::future::try_join_all;
 use http::StatusCode;
+use wire::change::Invite;
 use wire::client::event::GroupPayload;
 use wire::client::http::{CreateInvite, InviteResponse};
 use wire::client::rights::{InviteEntry, InvitePreview, InvitesResponse};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::limits::INVITE_MS_DEFAULT;
+use wire::revocation::Grant;
 use wire::{ErrorCode, InviteCode, UserId};
 
 use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
@@ -66,8 +68,11 @@ pub(crate) async fn list(
     let verdicts = try_join_all(checks).await?;
     let active: BTreeSet<&UserId> =
         creators.iter().zip(verdicts).filter_map(|(user, active)| active.then_some(user)).collect();
-    let open = invites.iter().filter(|invite| active.contains(&invite.by));
-    Ok(JsonResponse(InvitesResponse { invites: open.map(InviteEntry::new).collect() }))
+    let entry = |invite: &Invite| {
+        let is_revoked = is_revoked(&shared, &user.actor, &invite.by, invite.granted_ms());
+        InviteEntry::new(invite, is_revoked || !active.contains(&invite.by))
+    };
+    Ok(JsonResponse(InvitesResponse { invites: invites.iter().map(entry).collect() }))
 }
 
 /// `GET /v1/invites/{code}`
@@ -88,15 +93,23 @@ async fn check_invite(
     code: &InviteCode,
 ) -> Result<InvitePreview, Refused> {
     let query = Query::InvitePreview { key: code.key() };
-    let Answer::InvitePreview { name, member_count, invited_by } =
+    let Answer::InvitePreview { name, member_count, invited_by, granted_ms } =
         shared.route.query(code.conversation, Some(actor.clone()), query).await?
     else {
         return Err(internal().into());
     };
-    if !is_active(shared, actor, &invited_by).await? {
+    if granted_ms.is_some_and(|ms| is_revoked(shared, actor, &invited_by, ms))
+        || !is_active(shared, actor, &invited_by).await?
+    {
         return Err(no_invite());
     }
     Ok(InvitePreview { name: name.to_string(), member_count, invited_by: invited_by.to_string() })
+}
+
+/// Returns whether a link's creator has been signed out everywhere since they created it.
+fn is_revoked(shared: &Shared, actor: &Actor, creator: &UserId, granted_ms: u64) -> bool {
+    let cutoffs = shared.auth.revocations.of(&actor.tenant, creator);
+    cutoffs.is_some_and(|it| it.revokes(&Grant::new(granted_ms, None)))
 }
 
 /// Returns whether a link's creator, who is in the actor's tenant, can still use their account.

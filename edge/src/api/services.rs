@@ -62,18 +62,23 @@ fn hooks() -> Routes {
     Router::new()
         .route("/v1/conversations/{id}/hooks", post(to("create_hook")).get(to("hooks")))
         .route("/v1/conversations/{id}/hooks/{hook_id}", delete(to("delete_hook")))
+        .route("/v1/conversations/{id}/hooks/{hook_id}/resume", post(to("resume_hook")))
         .route("/v1/hooks/{secret}", post(to("post").without_token().sending()))
         .route("/v1/hooks/{secret}/{*format}", post(to("post").without_token().sending()))
-        .route("/v1/subscriptions", post(to("subscribe")).get(to("subscriptions")))
+        .route("/v1/subscriptions", post(to("subscribe").granting()).get(to("subscriptions")))
         .route("/v1/subscriptions/{id}", delete(to("unsubscribe")))
         .route("/v1/subscriptions/{id}/test", post(to("test").with_egress()))
         .route("/v1/subscriptions/{id}/skip", post(to("skip").with_egress()))
         .route("/v1/subscriptions/{id}/resend", post(to("resend").with_egress()))
-        .route("/v1/subscriptions/{id}/resume", post(to("resume")))
+        .route("/v1/subscriptions/{id}/resume", post(to("resume").granting()))
         .route("/v1/subscriptions/{id}/dead-letters", get(to("dead_letters")))
         .route("/v1/conversations/{id}/messages/{seq}/preview", get(to("preview").with_egress()))
-        .route("/v1/bots", post(to("create_bot").rewritten(bots::with_token)).get(to("bots")))
+        .route(
+            "/v1/bots",
+            post(to("create_bot").granting().rewritten(bots::with_token)).get(to("bots")),
+        )
         .route("/v1/bots/{user}", delete(to("delete_bot")))
+        .route("/v1/bots/{user}/resume", post(to("resume_bot").granting()))
 }
 
 fn moderation() -> Routes {

@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 use shard_client::calls;
 use tasks::clock::unix_ms;
 use wire::UserId;
-use wire::service::CallHead;
+use wire::revocation::ISSUED_HEADER;
+use wire::service::{CallHead, Caller};
 
 use crate::extract::{PathParam, User};
 use crate::problem::Refused;
@@ -45,20 +46,23 @@ pub(crate) async fn user(
 /// `POST /v1/bots/{user}/token`
 pub(crate) async fn replace_bot_token(
     State(shared): State<Arc<Shared>>,
-    admin: User,
+    mut admin: User,
     PathParam(id): PathParam,
 ) -> Result<JsonResponse<Value>, Refused> {
+    shared.auth.apply_demotion(&mut admin.claims);
     let key = target(&admin, Action::ManageBots, id)?;
     let path = vec![key.user.to_string(), admin.actor.user.to_string()];
     let call = |operation: &'static str| {
         let head = CallHead {
             path: path.clone(),
+            caller: Some(Caller { actor: admin.actor.clone(), roles: Vec::new() }),
+            headers: vec![(ISSUED_HEADER.to_owned(), json!(admin.claims.issued).to_string())],
             ..CallHead::new("hooks", operation, key.tenant.clone())
         };
         Box::pin(calls::call(&shared.env.world, &shared.env.mesh, head, calls::body("")))
     };
     call("find_bot").await?;
-    Box::pin(revoke(&shared.sessions, &key, None, Some(admin.actor.user))).await?;
+    Box::pin(revoke(&shared.sessions, &key, None, Some(admin.actor.user.clone()))).await?;
     call("hand_over_bot").await?;
     let token = shared.auth.verifier().issue_bot(&key.tenant, &key.user, unix_ms());
     Ok(JsonResponse(json!({"token": token})))

@@ -1,5 +1,5 @@
 //! Rejects deleted bots. A bot token is valid for years, so the edge checks with the `hooks`
-//! service that the bot still exists and that its creator is not suspended.
+//! service that the bot still exists and is not paused.
 //!
 //! Unlike the suspension check, this check fails closed: an outage must not revive a leaked token.
 
@@ -115,7 +115,7 @@ impl BotStatus {
         if self.is_deleted {
             Err(Refusal::new(
                 ErrorCode::Unauthenticated,
-                "this bot was deleted, or its creator is suspended",
+                "this bot was deleted, or is paused because of its creator",
             ))
         } else if self.confirmed_at.is_some_and(|confirmed_at| now < confirmed_at + GRACE) {
             Ok(())

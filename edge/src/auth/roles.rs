@@ -2,8 +2,8 @@
 //! `push` service their `email` claim or its absence.
 //!
 //! Roles exist only in tokens, so a new token without the role is the only evidence of a demotion.
-//! The service then pauses that user's tenant-wide subscriptions. A token with the role renews them,
-//! so it is reported every minute while in use. Others are reported once. Reports are batched, and
+//! The service then pauses what that user created as an admin. A token with the role renews their
+//! subscriptions, so it is reported every minute while in use. Others are reported once. Reports are batched, and
 //! no request waits for them.
 
 use std::collections::{BTreeMap, HashMap};
@@ -40,8 +40,8 @@ struct UserReport {
     emails: Vec<EmailReport>,
 }
 
-/// The greatest report of a user applies: the newest token, and on a tie the one without the role.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+/// The report of a user's newest token applies, and on a tie that of the one with the role.
+#[derive(Clone, Copy, Default, Serialize)]
 struct RoleReport {
     issued_ms: u64,
     lacks_role: bool,
@@ -79,6 +79,13 @@ struct Reported {
     email_source: u32,
 }
 
+impl Reported {
+    /// Returns whether this token lacks the role, and is newer than another.
+    fn demotes(&self, issued_ms: u64) -> bool {
+        self.minute.is_none() && self.issued_ms > issued_ms
+    }
+}
+
 pub(super) struct RoleReports(Mutex<State>);
 
 struct State {
@@ -92,6 +99,15 @@ impl RoleReports {
     pub(super) fn new() -> Arc<Self> {
         let reported = LruCache::sparse(REPORTED_MAX);
         Arc::new(Self(Mutex::new(State { reported, batches: HashMap::new() })))
+    }
+
+    /// Returns whether this edge has seen a newer token of the user that lacks the role. The service
+    /// ignores such a token unless it has seen the role before.
+    pub(super) fn is_demoted(&self, claims: &Claims) -> bool {
+        let (key, mut state) = (Subject::of(&claims.tenant, &claims.user), self.0.lock());
+        let is_from_provider = claims.roles_ms.is_none() && claims.app.is_none();
+        is_from_provider
+            && state.reported.get(&key).is_some_and(|it| it.demotes(claims.issued.user_ms))
     }
 
     /// Queues a report unless this token has already been reported.
@@ -112,7 +128,11 @@ impl RoleReports {
             email_source: claims.email_source,
         };
         let mut state = self.0.lock();
-        if state.reported.get(&key) == Some(&token) {
+        if state
+            .reported
+            .get(&key)
+            .is_some_and(|last| *last == token || (is_admin && last.demotes(issued_ms)))
+        {
             return;
         }
         let is_sending = state.batches.contains_key(&claims.tenant);
@@ -121,7 +141,8 @@ impl RoleReports {
             return;
         }
         let queued = batch.entry(claims.user.clone()).or_default();
-        queued.role = queued.role.max(RoleReport { issued_ms, lacks_role: !is_admin, seen_ms });
+        let new = RoleReport { issued_ms, lacks_role: !is_admin, seen_ms };
+        queued.role = std::cmp::max_by_key(queued.role, new, |it| (it.issued_ms, !it.lacks_role));
         let email = EmailReport::new(claims);
         queued.emails.retain(|other| *other != email);
         if queued.emails.len() < EMAILS_PER_USER {

@@ -1476,6 +1476,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/conversations/{id}/hooks/{hook_id}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Resume a paused incoming webhook */
+        post: operations["resumeHook"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/hooks/{secret}": {
         parameters: {
             query?: never;
@@ -1698,6 +1715,26 @@ export interface paths {
          * @description Requires the `tenant_admin` role.
          */
         delete: operations["deleteBot"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/bots/{user}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resume a paused bot
+         * @description Requires the `tenant_admin` role.
+         */
+        post: operations["resumeBot"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1926,6 +1963,26 @@ export interface paths {
          * @description Requires the `tenant_admin` role.
          */
         delete: operations["revokeInvitation"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/invitations/{id}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resume a paused invitation
+         * @description Requires the `tenant_admin` role.
+         */
+        post: operations["resumeInvitation"];
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -2790,6 +2847,7 @@ export interface components {
          *           "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f",
          *           "invited_by": "alice",
          *           "max_uses": 10,
+         *           "paused": false,
          *           "uses": 3
          *         }
          *       ]
@@ -2806,6 +2864,7 @@ export interface components {
          *       "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f",
          *       "invited_by": "alice",
          *       "max_uses": 10,
+         *       "paused": false,
          *       "uses": 3
          *     }
          */
@@ -2818,6 +2877,8 @@ export interface components {
             invited_by: string;
             /** @description Maximum number of users who may join with the link. Absent if unlimited. */
             max_uses?: number;
+            /** @description Whether the link is rejected because its creator was signed out or suspended. */
+            paused: boolean;
             /** @description Number of users who have joined with the link. */
             uses: number;
         };
@@ -5884,6 +5945,7 @@ export interface components {
          *       "created_ms": 1767225600123,
          *       "hook_id": "fe71e094a1c22f66",
          *       "name": "CI",
+         *       "paused": false,
          *       "user_id": "hook:fe71e094a1c22f66"
          *     }
          */
@@ -5894,6 +5956,8 @@ export interface components {
             hook_id: string;
             /** @description The default `username` of its messages. */
             name: string | null;
+            /** @description Whether its posts are rejected because its creator was signed out or suspended. */
+            paused: boolean;
             /** @description The secret URL. Returned only on creation. */
             url?: string;
             /** @description The `sender` of the webhook's messages. */
@@ -5908,6 +5972,7 @@ export interface components {
          *           "created_ms": 1767225600123,
          *           "hook_id": "fe71e094a1c22f66",
          *           "name": "CI",
+         *           "paused": false,
          *           "user_id": "hook:fe71e094a1c22f66"
          *         }
          *       ]
@@ -5962,6 +6027,7 @@ export interface components {
          *       ],
          *       "lag_ms": 0,
          *       "last_error": null,
+         *       "paused": false,
          *       "state": "active",
          *       "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
          *       "url": "https://bot.example/events"
@@ -5982,6 +6048,8 @@ export interface components {
             last_error: components["schemas"]["DeliveryError"] | null;
             /** @description Present if events were neither delivered nor kept as dead letters, because the subscription had expired or had no room left, or its creator had left. It is the time when that first happened, in Unix milliseconds. */
             missed_since_ms?: number;
+            /** @description Whether its events are held back because its creator was signed out, demoted or suspended. */
+            paused: boolean;
             /** @description The signing secret. Returned only on creation. */
             secret?: string;
             /**
@@ -5990,8 +6058,8 @@ export interface components {
              *     - `active`: Events are delivered.
              *     - `gone`: The receiver responded with status 410.
              *     - `left`: The creator can no longer read the conversation.
-             *     - `revoked`: The creator is a bot that another admin has taken over, which ends the subscription, or a person whose token was revoked, which holds events back until a `resume`.
-             *     - `demoted`: The subscription covers the whole tenant, and its creator's latest token lacks the `tenant_admin` role. Events are held back until a token has the role.
+             *     - `revoked`: The token that created it was revoked. Events are held back until a `resume`.
+             *     - `demoted`: Its creator needed the `tenant_admin` role, and has lost it. Events are held back until they regain it, or until a `resume`.
              *     - `failing`: An attempt has failed, and events are waiting for a retry.
              *     - `expired`: The subscription covers the whole tenant and has passed its `expires_at_ms`. It receives no events until its creator presents the `tenant_admin` role again.
              * @enum {string}
@@ -6029,6 +6097,7 @@ export interface components {
          *           ],
          *           "lag_ms": 0,
          *           "last_error": null,
+         *           "paused": false,
          *           "state": "active",
          *           "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
          *           "url": "https://bot.example/events"
@@ -6149,6 +6218,7 @@ export interface components {
          *       "created_by": "alice",
          *       "created_ms": 1767225600123,
          *       "name": "Echo",
+         *       "paused": false,
          *       "user_id": "bot:55ccc0756b6b64e8"
          *     }
          */
@@ -6159,6 +6229,8 @@ export interface components {
             created_ms: number;
             /** @description The display name. */
             name: string | null;
+            /** @description Whether its token is rejected because its creator was signed out, demoted or suspended. */
+            readonly paused: boolean;
             /** @description The bot's token. Returned only on creation. */
             token?: string;
             user_id: string;
@@ -6171,6 +6243,7 @@ export interface components {
          *           "created_by": "alice",
          *           "created_ms": 1767225600123,
          *           "name": "Echo",
+         *           "paused": false,
          *           "user_id": "bot:55ccc0756b6b64e8"
          *         }
          *       ]
@@ -6398,12 +6471,13 @@ export interface components {
             next: string | null;
         };
         /**
-         * @description An invitation that can still be used.
+         * @description An invitation that has neither expired nor been used up.
          * @example {
          *       "created_ms": 1767225600000,
          *       "expires_at_ms": 1767830400000,
          *       "invitation_id": "a83b1c5d7f9024e6b8d0a2c4f6183957",
          *       "max_uses": 10,
+         *       "paused": false,
          *       "uses": 2
          *     }
          */
@@ -6416,6 +6490,8 @@ export interface components {
             invitation_id: string;
             /** @description The number of accounts that it can create in total. */
             max_uses: number;
+            /** @description Whether the code is rejected because its creator was signed out, demoted, suspended or erased. */
+            paused: boolean;
             /** @description The number of accounts that it has created. */
             uses: number;
         };
@@ -9891,6 +9967,27 @@ export interface operations {
             };
         };
     };
+    resumeHook: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                hook_id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its URL works again. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
     postToHook: {
         parameters: {
             query?: never;
@@ -10231,6 +10328,26 @@ export interface operations {
             };
         };
     };
+    resumeBot: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its token works again. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
     replaceBotToken: {
         parameters: {
             query?: never;
@@ -10524,6 +10641,26 @@ export interface operations {
         requestBody?: never;
         responses: {
             /** @description Its code no longer works. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    resumeInvitation: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its code works again. */
             204: {
                 headers: {
                     [name: string]: unknown;

@@ -76,8 +76,8 @@ async fn a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(
     paused.until_state(&root, "demoted").await;
     // The older token still has the role.
     dan.get("/v1/limits").await;
-    // A change of the subscriptions returns when every node has dropped its older copy.
-    receiver.subscribe_to(&root, None, &["reaction"]).await;
+    // Nodes cache the revocations for this long.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     root.send(&root.group(&[]).await, "private").await;
     assert_eq!(text(&control.events(1).await[0]["payload"]["body"]), "private");
     assert!(paused.attempts().await.is_empty());
@@ -109,8 +109,7 @@ async fn a_leaving_admin_keeps_no_subscription_of_their_own_or_of_a_bot(
     assert_eq!(own.state(&liz).await.unwrap(), "revoked", "a sign-in must resume nothing");
     own.post(&liz, "resume").await;
     assert_eq!(own.bodies(1).await, ["private"]);
-    let resume = format!("{}/resume", by_bot.resource);
-    assert_eq!(root.code("POST", &resume, Value::Null).await, "conflict");
+    assert!(by_bot.attempts().await.is_empty());
 }
 
 /// `revoke` revokes the token of `thief`, and returns a new one of the same user.
@@ -128,6 +127,13 @@ async fn a_subscription_pauses_until_resumed(
         receiver.subscribe(&member, Some(&group))
     );
     let owner = revoke.await;
+    assert_eq!(post(&owner.edge, &url, BODY).await.code(), "forbidden");
+    let hooks = format!("/v1/conversations/{group}/hooks");
+    let listed = owner.get(&hooks).await["hooks"][0].take();
+    assert_eq!(listed["paused"], true);
+    let resume = format!("{hooks}/{}/resume", text(&listed["hook_id"]));
+    assert_eq!(member.status("POST", &resume, Value::Null).await, 403);
+    owner.request_ok("POST", &resume, Value::Null).await;
     assert_eq!(post(&owner.edge, &url, BODY).await.status, 200);
     owner.send(&group, "private").await;
     control.events(1).await;
@@ -141,7 +147,7 @@ async fn a_subscription_pauses_until_resumed(
     assert_eq!(paused.bodies(2).await, ["x", "private"]);
 }
 
-async fn a_revocation_pauses_only_the_subscriptions_of_people(mesh: &Mesh, receiver: &Receiver) {
+async fn a_revocation_pauses_what_its_tokens_created(mesh: &Mesh, receiver: &Receiver) {
     let root = sign_in(mesh, "demo", "root", &["tenant_admin"]);
     let [sue, pat] = ["sue", "pat"].map(|name| sign_in(mesh, "demo", name, &[]));
     let token = mesh.run_ok(&["token", "--user", "pat", "--device", "phone"]);
@@ -158,19 +164,56 @@ async fn a_revocation_pauses_only_the_subscriptions_of_people(mesh: &Mesh, recei
         pat.clone()
     };
     let replace = async {
-        let group = bot.group(&[]).await;
-        let url = hook(&bot, &group, "CI").await;
-        let kept = receiver.subscribe(&bot, Some(&group)).await;
         let replaced = root.request_ok("POST", &format!("/v1/bots/{id}/token"), Value::Null).await;
         assert_eq!(replaced, json!({"token": replaced["token"]}));
+        User { token: text(&replaced["token"]), ..bot.clone() }
+    };
+    let log_out = async {
+        let token = mesh.run_ok(&["token", "--user", "lou", "--device", "kiosk"]);
+        let kiosk = User { token: token.trim().to_owned(), ..pat.clone() };
+        let group = kiosk.group(&[]).await;
+        let (url, kept) =
+            (hook(&kiosk, &group, "CI").await, receiver.subscribe(&kiosk, Some(&group)).await);
+        kiosk.delete("/v1/devices/kiosk").await;
         assert_eq!(post(&root.edge, &url, BODY).await.status, 200);
         assert_eq!(kept.bodies(1).await, ["x"]);
     };
     tokio::join!(
         Box::pin(a_subscription_pauses_until_resumed(mesh, receiver, &sue, sign_out)),
         Box::pin(a_subscription_pauses_until_resumed(mesh, receiver, &phone, remove)),
-        Box::pin(replace),
+        Box::pin(a_subscription_pauses_until_resumed(mesh, receiver, &bot, replace)),
+        Box::pin(log_out),
     );
+}
+
+async fn until_status(user: &User, status: u16) {
+    let has_status = || async { user.status("GET", "/v1/limits", Value::Null).await == status };
+    eventually("the status", || async { has_status().await.then_some(()) }).await;
+}
+
+async fn a_thiefs_bot_and_link_stop_with_a_sign_out_or_a_demotion(mesh: &Mesh) {
+    let [eve, root] = ["eve", "root"].map(|name| sign_in(mesh, "demo", name, &["tenant_admin"]));
+    let ((id, bot), link) = (bot(&eve).await, eve.invite(&eve.group(&[]).await).await);
+    root.request_ok("POST", "/v1/users/eve/sign-out", Value::Null).await;
+    until_status(&bot, 401).await;
+    assert_eq!(root.join(&link).await, "not_found");
+    let bots = root.get("/v1/bots").await["bots"].take();
+    assert!(bots.as_array().unwrap().iter().any(|it| it["user_id"] == id && it["paused"] == true));
+
+    let eve = sign_in(mesh, "demo", "eve", &["tenant_admin"]);
+    eve.request_ok("POST", &format!("/v1/bots/{id}/resume"), Value::Null).await;
+    until_status(&bot, 200).await;
+    let unused = sign_in(mesh, "demo", "ned", &["tenant_admin"]);
+    // Tokens are dated in seconds.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for name in ["eve", "ned"] {
+        sign_in(mesh, "demo", name, &[]).get("/v1/limits").await;
+    }
+    until_status(&bot, 401).await;
+    let everything = json!({"url": "https://example.org", "events": ["message.new"]});
+    for older in [eve.in_region(mesh, "ap-south"), unused] {
+        assert_eq!(older.code("POST", "/v1/subscriptions", everything.clone()).await, "forbidden");
+    }
 }
 
 /// Requires a mesh in which tenant-wide subscriptions expire within seconds.
@@ -291,8 +334,9 @@ async fn nothing_outlives_the_right_of_its_creator() {
         a_hook_works_only_while_its_creator_is_an_admin(&mesh),
         a_deleted_bots_hook_is_rejected(&mesh),
         Box::pin(a_leaving_admin_keeps_no_subscription_of_their_own_or_of_a_bot(&mesh, &receiver)),
-        Box::pin(a_revocation_pauses_only_the_subscriptions_of_people(&mesh, &receiver)),
+        Box::pin(a_revocation_pauses_what_its_tokens_created(&mesh, &receiver)),
         a_bot_stops_while_its_creator_is_suspended(&mesh),
+        Box::pin(a_thiefs_bot_and_link_stop_with_a_sign_out_or_a_demotion(&mesh)),
         a_tenant_wide_subscription_pauses_while_its_creator_is_demoted(&mesh, &receiver),
     );
     Box::pin(a_restore_restarts_no_subscription(&mut mesh, &receiver)).await;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::operation::{Action, Operation, RoomAction};
 use super::state::{
     APP, BOT, Credential, Event, HOOK, Kind, Member, Message, Restriction, Role, Room, Setting,
-    State, Status, Subscription, USERS, User,
+    State, Status, Subscription, TENANT_ADMIN, USERS, User,
 };
 
 pub(super) fn apply(state: &mut State, operation: &Operation) {
@@ -23,9 +23,9 @@ pub(super) fn apply(state: &mut State, operation: &Operation) {
         Action::Reinstate(user) => state.account(user).status = Status::Active,
         Action::Erase(user) => deactivate(state, user, Status::Erased),
         Action::DeleteBot => deactivate(state, BOT, Status::Deleted),
-        Action::RotateBotToken => state.account(BOT).revocations += 1,
+        Action::RotateBotToken => sign_out(state, BOT),
         Action::RemoveDevice => state.account(actor).revocations += 1,
-        Action::SignOut(user) => state.account(user).revocations += 1,
+        Action::SignOut(user) => sign_out(state, user),
     }
     // The subscription of a suspended user is paused, so it ends only after their return.
     for user in active_users(state).into_iter().chain([APP]) {
@@ -35,6 +35,16 @@ pub(super) fn apply(state: &mut State, operation: &Operation) {
             state.account(user).subscription = Some(Subscription::Left(index));
         }
     }
+}
+
+fn sign_out(state: &mut State, user: User) {
+    state.account(user).revocations += 1;
+    if user == TENANT_ADMIN && state.is_active(BOT) {
+        // The bot is paused until the admin has signed in again and resumed it.
+        state.account(BOT).revocations += 1;
+    }
+    let created = state.rooms.iter_mut().flat_map(|room| [&mut room.invite, &mut room.hook]);
+    created.flatten().filter(|it| it.creator == user).for_each(|it| it.is_paused = true);
 }
 
 fn active_users(state: &State) -> Vec<User> {
@@ -116,11 +126,11 @@ fn apply_in(state: &mut State, operation: &Operation, index: usize, action: Room
             }
         }
         RoomAction::Invite => {
-            room.invite = Some(Credential { creator: actor, is_revoked: false });
+            room.invite = Some(Credential { creator: actor, is_revoked: false, is_paused: false });
             room.removed_since_invite.clear();
         }
         RoomAction::CreateHook => {
-            room.hook = Some(Credential { creator: actor, is_revoked: false })
+            room.hook = Some(Credential { creator: actor, is_revoked: false, is_paused: false })
         }
         RoomAction::DeleteHook => room.hook.as_mut().unwrap().is_revoked = true,
         RoomAction::Subscribe => {

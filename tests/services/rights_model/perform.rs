@@ -54,6 +54,25 @@ impl<'a> Tenant<'a> {
         this
     }
 
+    /// Resumes the bot after its creator's sign-out, unless it was deleted.
+    async fn resume_bot(&mut self) {
+        let admin = &self.clients[TENANT_ADMIN];
+        let Some(bot) = admin.get("/v1/bots").await.unwrap()["bots"].get(0).cloned() else {
+            return;
+        };
+        assert_eq!(bot["paused"], true);
+        let suspensions = admin.get("/v1/moderation/suspensions").await.unwrap();
+        let is_suspended = suspensions.to_string().contains(&self.ids.bot);
+        self.client(BOT).until_refused("unauthenticated").await;
+        let resume = format!("POST /v1/bots/{}/resume", self.ids.bot);
+        self.clients[TENANT_ADMIN].call(&resume, Value::Null).await.unwrap();
+        if is_suspended {
+            self.client(BOT).until_refused("forbidden").await;
+        } else {
+            self.sign_in(BOT).await;
+        }
+    }
+
     fn client(&mut self, user: User) -> &mut Client<'a> {
         self.clients.get_mut(user).unwrap()
     }
@@ -145,15 +164,18 @@ impl<'a> Tenant<'a> {
                 self.client(BOT).until_refused("unauthenticated").await;
                 self.client(BOT).token = text(&response["token"]);
                 self.sign_in(BOT).await;
+                self.clients[BOT].resume_subscription().await;
             }
             Action::SignOut(user) => {
                 self.client(user).until_refused("unauthenticated").await;
                 self.sign_in(user).await;
                 self.clients[user].resume_subscription().await;
+                if user == TENANT_ADMIN {
+                    self.resume_bot().await;
+                }
             }
             Action::RemoveDevice => {
                 self.clients.get_mut(operation.actor).unwrap().replace_phone(&self.ids).await;
-                self.clients[operation.actor].resume_subscription().await;
             }
             Action::In(..)
             | Action::Block(_)

@@ -188,7 +188,7 @@ impl Request<'_> {
                     return vec![NOT_FOUND];
                 }
                 // A suspension only pauses the link, so an excluded user has two reasons.
-                let is_paused = !state.is_active(invite.creator);
+                let is_paused = invite.is_paused || !state.is_active(invite.creator);
                 let is_excluded =
                     room.is_banned(actor) || room.removed_since_invite.contains(actor);
                 [
@@ -204,7 +204,10 @@ impl Request<'_> {
                 {
                     return vec![NOT_FOUND];
                 }
-                when(!self.permits(hook.creator, RoomAction::CreateHook), FORBIDDEN)
+                when(
+                    hook.is_paused || !self.permits(hook.creator, RoomAction::CreateHook),
+                    FORBIDDEN,
+                )
             }
             RoomAction::Erase => when(!is_admin, FORBIDDEN),
         }

@@ -149,6 +149,8 @@ pub(super) struct Message {
 pub(super) struct Credential {
     pub(super) creator: User,
     pub(super) is_revoked: bool,
+    /// Whether the creator has been signed out since.
+    pub(super) is_paused: bool,
 }
 
 #[derive(Clone, PartialEq)]

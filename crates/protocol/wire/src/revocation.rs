@@ -8,6 +8,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::client::accounts::TOKEN_TTL_S;
 use crate::ids::{DeviceId, Subject, UserId};
+use crate::service::TENANT_ADMIN;
 
 /// The operation of [`STORED_LISTS`](crate::service::STORED_LISTS) that stores a [`Request`].
 pub const ADD_OPERATION: &str = "revocations.add";
@@ -18,7 +19,7 @@ pub const PARTITION_OPERATION: &str = "revocations.partition";
 /// The call header in which an edge passes the [`Issued`] of the caller's token, as JSON.
 pub const ISSUED_HEADER: &str = "hearth-issued";
 
-/// Maximum number of removed devices per user. A further one extends the oldest removal to all
+/// Maximum number of entries for a user's removed devices. A further one extends the oldest removal to all
 /// devices, so that no token becomes valid again.
 const DEVICES_MAX: usize = 512;
 /// Maximum number of ended logins per user. A further one replaces the oldest.
@@ -33,6 +34,29 @@ pub struct Issued {
     pub user_ms: u64,
     /// When the device was named, which is later if the identity token names none.
     pub device_ms: u64,
+}
+
+/// The token with which a bot, a webhook or a link was created or last resumed. These work without
+/// it, but pause when it is [revoked](Cutoffs::revokes). A later sign-in resumes nothing, because a
+/// thief may have created them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Grant {
+    /// See [`Issued::user_ms`].
+    #[serde(default)]
+    pub issued_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    device_id: Option<DeviceId>,
+    /// Written by release 0.2.0, which did not record whether a device was removed by its own logout.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    device: Option<DeviceId>,
+}
+
+impl Grant {
+    /// Returns the grant of a token that was issued at this time, and may name a device.
+    #[must_use]
+    pub fn new(issued_ms: u64, device_id: Option<DeviceId>) -> Self {
+        Self { issued_ms, device_id, device: None }
+    }
 }
 
 /// One sign-out, token rotation or device removal.
@@ -122,6 +146,7 @@ pub struct Cutoffs {
     pub subject: Subject,
     user_ms: u64,
     all_devices_ms: u64,
+    /// By [`device_hash`], and also by [`remote_key`] if another device has removed it.
     devices: BTreeMap<String, u64>,
     /// The cutoff of the last removal of a device by another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -152,7 +177,9 @@ impl From<TokenRevocation> for Cutoffs {
         };
         if let Some(hash) = device {
             let remote_removal_ms = is_remote_removal.then_some(before_ms);
-            return Self { devices: [(hash, before_ms)].into(), remote_removal_ms, ..empty };
+            let keys = is_remote_removal.then(|| remote_key(&hash)).into_iter().chain([hash]);
+            let devices = keys.map(|key| (key, before_ms)).collect();
+            return Self { devices, remote_removal_ms, ..empty };
         }
         match scope.unwrap_or(AccountScope::AllExcept(None)) {
             AccountScope::AllExcept(spared_ms) => Self { user_ms: before_ms, spared_ms, ..empty },
@@ -216,6 +243,27 @@ impl Cutoffs {
         self.cause(device, issued).or(has_ended.then_some(Cause::SignedOut))
     }
 
+    /// Returns whether the user was signed out everywhere since a grant, or its device was removed from
+    /// another one. A device's own logout revokes no grant.
+    #[must_use]
+    pub fn revokes(&self, grant: &Grant) -> bool {
+        let Grant { issued_ms, device_id, device } = grant;
+        let is_stolen = device_id.as_ref().is_some_and(|device| {
+            let removed_ms = self.devices.get(&remote_key(&device_hash(&self.subject, device)));
+            *issued_ms < removed_ms.copied().unwrap_or(self.all_devices_ms)
+                && self.has_remote_removal_since(*issued_ms)
+        });
+        let issued = Issued { user_ms: *issued_ms, device_ms: *issued_ms };
+        is_stolen || self.cause(device.as_ref(), issued).is_some()
+    }
+
+    /// Returns whether the user has lost the role `tenant_admin` since a grant, and not regained it.
+    #[must_use]
+    pub fn demotes(&self, grant: &Grant) -> bool {
+        self.roles_after(grant.issued_ms)
+            .is_some_and(|(_, roles)| !roles.iter().any(|role| role == TENANT_ADMIN))
+    }
+
     /// Returns whether one device has removed another since this time.
     #[must_use]
     pub fn has_remote_removal_since(&self, ts_ms: u64) -> bool {
@@ -237,6 +285,10 @@ impl Cutoffs {
     fn signs_out(&self, issued_ms: u64) -> bool {
         issued_ms < self.user_ms && Some(issued_ms) != self.spared_ms
     }
+}
+
+fn remote_key(device_hash: &str) -> String {
+    format!("remote:{device_hash}")
 }
 
 /// This function is part of the storage format and must never change.
@@ -273,6 +325,20 @@ mod tests {
             let issued = Issued { user_ms, device_ms };
             assert_eq!(cutoffs.cause(number.map(device).as_ref(), issued), cause, "{issued:?}");
         }
+    }
+
+    #[test]
+    fn a_grant_survives_a_logout_but_not_the_removal_of_its_device_by_another() {
+        let remote = |number, before_ms| {
+            let own =
+                TokenRevocation::new(revoke(None, 0).subject, Some(&device(number)), before_ms);
+            Cutoffs::from(TokenRevocation { is_remote_removal: true, ..own })
+        };
+        let grant = Grant::new(10, Some(device(1)));
+        let logout = revoke(Some(1), 30).merged(Some(&remote(2, 40)));
+        assert!(!logout.revokes(&grant) && !remote(1, 10).revokes(&grant));
+        assert!(remote(1, 20).merged(Some(&logout)).revokes(&grant));
+        assert!(revoke(None, 11).revokes(&grant));
     }
 
     #[test]

@@ -28,8 +28,10 @@ pub const REVOCATION_HEADER: &str = "hearth-revocation";
 /// of a call is the conversation, and its body a [`CheckPayload`](crate::client::check::CheckPayload).
 pub const CHECKS: &str = "checks";
 
+/// The role that manages a tenant.
+pub const TENANT_ADMIN: &str = "tenant_admin";
 /// The roles that an identity token can grant in its tenant.
-pub const TENANT_ROLES: [&str; 3] = ["tenant_admin", "moderator", "compliance"];
+pub const TENANT_ROLES: [&str; 3] = [TENANT_ADMIN, "moderator", "compliance"];
 
 /// The call header with which an edge marks the caller as an erased user.
 pub const ERASED_HEADER: &str = "hearth-erased";

@@ -2,6 +2,7 @@
 //! atomically.
 
 use serde::{Deserialize, Serialize};
+use wire::revocation::Grant;
 use wire::{DeviceId, Subject, UserId};
 
 use crate::credentials::digest;
@@ -50,13 +51,13 @@ pub(crate) struct ResetCode {
 }
 
 /// The admin who issued a code.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Grantor {
     pub(crate) subject: Subject,
     /// When they became an admin, or `None` if an identity provider grants their role.
     pub(crate) admin_since_ms: Option<u64>,
-    /// When their token was issued.
-    pub(crate) issued_ms: u64,
+    #[serde(flatten)]
+    pub(crate) grant: Grant,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -91,29 +91,39 @@ impl Accounts<'_> {
         let query = call.parameters()?;
         let Page { mut entries, next } = self.page::<Invitation>(INVITATIONS, query).await?;
         entries.retain(|(_, invitation)| invitation.is_open());
-        let staff = Staff::load(self.context, self.tenant).await?;
         let mut invitations = Vec::new();
         let mut checked = HashMap::new();
         for (invitation_id, invitation) in entries {
             let Invitation { grantor, max_uses, uses, created_ms, expires_at_ms, .. } = invitation;
             let Some(grantor) = grantor else { continue };
-            let key = (grantor.subject.clone(), grantor.admin_since_ms, grantor.issued_ms);
-            let is_admin = match checked.get(&key) {
-                Some(&is_admin) => is_admin,
-                None => self.remaining_admin(&grantor, &staff).await?.is_some(),
+            let paused = match checked.get(&grantor) {
+                Some(&paused) => paused,
+                None => !self.may_grant(&grantor).await?,
             };
-            checked.insert(key, is_admin);
-            if is_admin {
-                invitations.push(InvitationEntry {
-                    invitation_id,
-                    uses,
-                    max_uses,
-                    created_ms,
-                    expires_at_ms,
-                });
-            }
+            checked.insert(grantor, paused);
+            invitations.push(InvitationEntry {
+                invitation_id,
+                uses,
+                max_uses,
+                created_ms,
+                expires_at_ms,
+                paused,
+            });
         }
         Ok(Reply::json(200, &InvitationsResponse { invitations, next }))
+    }
+
+    /// `POST /v1/invitations/{id}/resume`. The caller becomes its grantor.
+    pub(crate) async fn resume_invitation(&self, call: Call) -> Result<Reply, Refusal> {
+        let (admin, id) = (Admin::of(&call)?, call.path(0)?.to_owned());
+        if self.read::<Invitation>(INVITATIONS, &id).await?.is_none_or(|it| it.grantor.is_none()) {
+            return Err(Refusal::new(ErrorCode::NotFound, "no such invitation"));
+        }
+        let grantor = self.grantor(&admin).await?;
+        let update = self.update_invitation(&id, |it| it.grantor = Some(grantor.clone()));
+        let detail = json!({"invitation_id": id});
+        audit::perform(self.context, &admin.actor, "invitation.resume", detail, update).await?;
+        Ok(Reply::empty())
     }
 
     /// `DELETE /v1/invitations/{id}`

@@ -120,6 +120,7 @@ impl Handler for Api {
             "reset" => accounts.reset(attempts, call).await,
             "invite" => accounts.invite(call).await,
             "invitations" => accounts.list_invitations(call).await,
+            "resume_invitation" => accounts.resume_invitation(call).await,
             "revoke_invitation" => accounts.revoke_invitation(call).await,
             "accounts" => accounts.list(call).await,
             "set_roles" => accounts.set_roles(call).await,

@@ -29,7 +29,7 @@ impl Contents {
             if !id.kind.is_chat() {
                 continue;
             }
-            let rows = store.outline(id).await?;
+            let rows = store.conversation(id).await?.unwrap_or_default();
             if rows.closed.is_some() {
                 continue;
             }

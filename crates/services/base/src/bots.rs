@@ -3,6 +3,7 @@
 
 use serde::Deserialize;
 use wire::command::Refusal;
+use wire::revocation::Grant;
 use wire::{TenantId, UserId};
 
 use crate::context::ServiceContext;
@@ -17,6 +18,16 @@ pub struct Bot {
     pub created_by: UserId,
     #[serde(default)]
     pub(crate) is_leaving: bool,
+    created_ms: u64,
+    /// Release 0.2.0 wrote none.
+    grant: Option<Grant>,
+}
+
+impl Bot {
+    #[must_use]
+    pub fn grant(&self) -> Grant {
+        self.grant.clone().unwrap_or_else(|| Grant::new(self.created_ms, None))
+    }
 }
 
 pub(crate) async fn list(context: &ServiceContext, tenant: &TenantId) -> Result<Vec<Bot>, Refusal> {

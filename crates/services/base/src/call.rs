@@ -13,7 +13,7 @@ use wire::client::json::check_unique_fields;
 use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
-use wire::revocation::{ISSUED_HEADER, Issued};
+use wire::revocation::{Grant, ISSUED_HEADER, Issued};
 use wire::service::{CallHead, READ_HEADER};
 use wire::{ConversationId, ErrorCode, TenantId, UserId, ZoneId};
 
@@ -120,6 +120,19 @@ impl Call {
     /// Returns when the caller's token was issued.
     pub fn issued(&self) -> Result<Issued, Refusal> {
         serde_json::from_str(self.header(ISSUED_HEADER).unwrap_or_default()).map_err(bad_request)
+    }
+
+    /// Returns the grant for something that the caller creates.
+    ///
+    /// # Errors
+    /// Fails if no edge has authenticated a caller.
+    pub fn grant(&self) -> Result<Grant, Refusal> {
+        let actor = self.actor()?;
+        // The token of a backend that acts for a user may be older than that user's last sign-out.
+        if actor.is_acting() {
+            return Ok(Grant::new(tasks::clock::unix_ms(), None));
+        }
+        Ok(Grant::new(self.issued()?.user_ms, actor.device))
     }
 
     /// Returns `forbidden` unless the token's roles permit the action.

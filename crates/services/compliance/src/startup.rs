@@ -52,6 +52,7 @@ async fn check(shared: Arc<Shared>, zone: ZoneId) {
             sleep(MARK_RETRY_INTERVAL).await;
         }
         shared.restores.set_unreachable(zone);
+        shared.context.is_restoring.store(false, Ordering::Relaxed);
         std::future::pending().await
     };
     let tenants = tokio::select! {

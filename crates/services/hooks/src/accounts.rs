@@ -1,51 +1,56 @@
-//! Checks the account of the user who created a hook, a subscription or a bot. These work without
-//! their creator's token, so edges cannot do this.
+//! Decides whether a hook, a subscription or a bot may run. They work without their creator's token,
+//! so edges cannot do this. Each runs only while that token could still create it.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::rights::{self, Action};
-use serde::{Deserialize, Serialize};
 use service::bots::Bot;
-use service::staff::Staff;
 use service::suspensions::Barred;
-use service::{Cache, Call, ServiceContext, revocations};
+use service::{Cache, ServiceContext, revocations};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal};
-use wire::revocation::{Cutoffs, Issued};
-use wire::{DeviceId, ErrorCode, Subject, TenantId, UserId};
+use wire::revocation::{Cutoffs, Grant};
+use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use crate::bot_table;
 
-/// Maximum delay before the start or end of a suspension takes effect.
+/// Maximum delay before a suspension, a revocation or their end takes effect.
 pub(crate) const LAG: Duration = Duration::from_secs(3);
 const TENANTS_CACHED: usize = 1_024;
 const CUTOFFS_CACHED: usize = 4_096;
 const BOTS_CACHED: usize = 16_384;
 
+/// The origin of a hook, a subscription or a bot.
+pub(crate) struct Creator {
+    pub(crate) user: UserId,
+    pub(crate) grant: Grant,
+    /// Whether the creation needed the role `tenant_admin`.
+    pub(crate) is_admin: bool,
+}
+
+/// What has happened to a creator. If that is a bot, it includes what has happened to the bot's own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Account {
+pub(crate) enum Standing {
     Active,
-    /// The user is suspended, or is a bot whose creator is suspended.
     Suspended,
-    /// The user is a deleted bot.
+    Revoked,
+    Demoted,
+    /// The creator is a deleted bot.
     Deleted,
 }
 
-/// The token with which a subscription was created or last resumed. Its revocation pauses the
-/// webhook. A later sign-in does not resume it, because a thief may have created it.
-#[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Grant {
-    #[serde(default)]
-    pub(crate) issued_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    device: Option<DeviceId>,
-}
-
-impl Grant {
-    pub(crate) fn of(call: &Call) -> Result<Self, Refusal> {
-        Ok(Self { issued_ms: call.issued()?.user_ms, device: call.actor()?.device })
+impl Standing {
+    /// Returns an error with this code unless the standing is active.
+    pub(crate) fn require(self, code: ErrorCode) -> Result<(), Refusal> {
+        let message = match self {
+            Self::Active => return Ok(()),
+            Self::Suspended => "its creator is suspended",
+            Self::Revoked => "its creator's token was revoked; an admin can resume it",
+            Self::Demoted => "its creator is no longer a tenant admin; an admin can resume it",
+            Self::Deleted => "its creator was deleted",
+        };
+        Err(Refusal::new(code, message))
     }
 }
 
@@ -53,7 +58,7 @@ pub(crate) struct Accounts {
     context: ServiceContext,
     suspended: Cache<TenantId, Arc<Barred>>,
     /// The creator of each bot, or `None` if the bot was deleted.
-    creators: Cache<(TenantId, UserId), Option<UserId>>,
+    creators: Cache<(TenantId, UserId), Option<Arc<Creator>>>,
     cutoffs: Cache<Subject, Option<Arc<Cutoffs>>>,
 }
 
@@ -68,83 +73,76 @@ impl Accounts {
         }
     }
 
-    /// Returns the state of a user's account. The deletion of a bot may be missed for up to
-    /// `max_age`.
-    pub(crate) async fn state(
+    /// Returns a creator's standing. It may miss a suspension for [`LAG`], and others for `max_age`.
+    pub(crate) async fn standing(
         &self,
         tenant: &TenantId,
-        user: &UserId,
+        creator: &Creator,
         max_age: Duration,
-    ) -> Result<Account, Refusal> {
-        if self.is_suspended(tenant, user).await? {
-            return Ok(Account::Suspended);
+    ) -> Result<Standing, Refusal> {
+        if creator.user.is_bot() {
+            let standing = self.bot_standing(tenant, &creator.user, max_age).await?;
+            if standing != Standing::Active {
+                return Ok(standing);
+            }
         }
-        if user.is_bot() {
-            self.bot_state(tenant, user, max_age).await
-        } else {
-            Ok(Account::Active)
-        }
+        self.own_standing(tenant, creator, max_age).await
     }
 
-    /// Like [`Self::state`], but ignores a suspension of the bot itself.
-    pub(crate) async fn bot_state(
+    /// Returns the standing of a bot's creator.
+    pub(crate) async fn bot_standing(
         &self,
         tenant: &TenantId,
         bot: &UserId,
         max_age: Duration,
-    ) -> Result<Account, Refusal> {
+    ) -> Result<Standing, Refusal> {
         let read = async {
             let stored = bot_table(&self.context, tenant).get::<Bot>(bot.as_str()).await?;
-            Ok(stored.map(|stored| stored.created_by))
+            let creator =
+                |it: Bot| Creator { grant: it.grant(), user: it.created_by, is_admin: true };
+            Ok(stored.map(creator).map(Arc::new))
         };
-        let since = Instant::now().checked_sub(max_age).unwrap_or_else(Instant::now);
-        let creator = self.creators.get_since((tenant.clone(), bot.clone()), since, Box::pin(read));
-        let Some(creator) = creator.await? else { return Ok(Account::Deleted) };
-        let is_suspended = self.is_suspended(tenant, &creator).await?;
-        Ok(if is_suspended { Account::Suspended } else { Account::Active })
+        let key = (tenant.clone(), bot.clone());
+        match self.creators.get_since(key, since(max_age), Box::pin(read)).await? {
+            Some(creator) => self.own_standing(tenant, &creator, max_age).await,
+            None => Ok(Standing::Deleted),
+        }
     }
 
-    /// Returns the new grant of a webhook that `actor` resumes with the token `presented`.
+    async fn own_standing(
+        &self,
+        tenant: &TenantId,
+        Creator { user, grant, is_admin }: &Creator,
+        max_age: Duration,
+    ) -> Result<Standing, Refusal> {
+        let subject = Subject::of(tenant, user);
+        let read =
+            async { Ok(revocations::find(&self.context, tenant, &subject).await?.map(Arc::new)) };
+        let cutoffs =
+            self.cutoffs.get_since(subject.clone(), since(max_age), Box::pin(read)).await?;
+        Ok(match cutoffs {
+            Some(cutoffs) if cutoffs.revokes(grant) => Standing::Revoked,
+            Some(cutoffs) if *is_admin && cutoffs.demotes(grant) => Standing::Demoted,
+            _ if self.is_suspended(tenant, user).await? => Standing::Suspended,
+            _ => Standing::Active,
+        })
+    }
+
+    /// Returns the new grant of something that `actor` resumes with the token `presented`.
     pub(crate) async fn renew(
         &self,
         actor: &Actor,
         presented: Grant,
-        creator: &UserId,
+        creator: Creator,
     ) -> Result<Grant, Refusal> {
         // A creator's own token keeps its date, because edges accept it briefly after its revocation.
-        let grant = if actor.user == *creator {
-            presented
-        } else {
-            Grant { issued_ms: unix_ms(), device: None }
-        };
-        if self.is_revoked(&actor.tenant, creator, &grant, Duration::ZERO).await? {
-            return Err(Refusal::new(
-                ErrorCode::Conflict,
-                "the creator's tokens are being revoked",
-            ));
-        }
-        Ok(grant)
-    }
-
-    /// Returns whether a person's token is revoked. A revocation may be missed for up to `max_age`.
-    pub(crate) async fn is_revoked(
-        &self,
-        tenant: &TenantId,
-        user: &UserId,
-        grant: &Grant,
-        max_age: Duration,
-    ) -> Result<bool, Refusal> {
-        // A routine replacement of a bot's token must not interrupt its subscriptions.
-        if user.is_bot() {
-            return Ok(false);
-        }
-        let subject = Subject::of(tenant, user);
-        let read =
-            async { Ok(revocations::find(&self.context, tenant, &subject).await?.map(Arc::new)) };
-        let since = Instant::now().checked_sub(max_age).unwrap_or_else(Instant::now);
-        let cutoffs = self.cutoffs.get_since(subject.clone(), since, Box::pin(read)).await?;
-        let issued = Issued { user_ms: grant.issued_ms, device_ms: grant.issued_ms };
-        Ok(cutoffs.is_some_and(|it| it.cause(grant.device.as_ref(), issued).is_some()))
+        let grant =
+            if actor.user == creator.user { presented } else { Grant::new(unix_ms(), None) };
+        let creator = Creator { grant, ..creator };
+        self.standing(&actor.tenant, &creator, Duration::ZERO)
+            .await?
+            .require(ErrorCode::Conflict)?;
+        Ok(creator.grant)
     }
 
     pub(crate) async fn is_suspended(
@@ -161,6 +159,10 @@ impl Accounts {
     }
 }
 
+fn since(max_age: Duration) -> Instant {
+    Instant::now().checked_sub(max_age).unwrap_or_else(Instant::now)
+}
+
 /// Returns `unauthenticated` if the actor is a deleted bot.
 pub(crate) async fn reject_deleted_bot(
     context: &ServiceContext,
@@ -170,19 +172,6 @@ pub(crate) async fn reject_deleted_bot(
         return Err(Refusal::new(ErrorCode::Unauthenticated, "this bot was deleted"));
     }
     Ok(())
-}
-
-/// Returns `forbidden` if the actor is a built-in account that may not subscribe to the whole
-/// tenant, whatever its token claims.
-pub(crate) async fn reject_demoted_account(
-    context: &ServiceContext,
-    actor: &Actor,
-) -> Result<(), Refusal> {
-    if !actor.user.is_account() {
-        return Ok(());
-    }
-    let staff = Staff::load(context, &actor.tenant).await?;
-    rights::check_tenant(&staff.roles_of(&actor.user), Action::ManageSubscriptions)
 }
 
 pub(crate) async fn is_bot_listed(

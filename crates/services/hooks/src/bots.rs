@@ -1,5 +1,5 @@
 //! The list of a tenant's bots. Edges sign a bot's token and accept it only while the bot is
-//! listed and its creator is not suspended.
+//! listed and not paused.
 //!
 //! Ids are never reused, so the token of a deleted bot never becomes valid again.
 
@@ -14,12 +14,13 @@ use service::{Call, Reply, ServiceContext, audit};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal, UserCommand};
 use wire::person::ProfileChange;
+use wire::revocation::Grant;
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
-use crate::accounts::{Account, Accounts, is_bot_listed};
+use crate::accounts::{Accounts, Creator, Standing, is_bot_listed};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
-use crate::{bot_table, not_found, record, takeovers};
+use crate::{admins, bot_table, not_found, record, takeovers};
 
 /// A bot user.
 #[derive(Serialize, Deserialize)]
@@ -32,6 +33,17 @@ struct Bot {
     created_by: UserId,
     /// When the bot was created, in Unix milliseconds.
     created_ms: u64,
+    /// Whether its token is rejected because its creator was signed out, demoted or suspended.
+    #[serde(skip_deserializing)]
+    paused: bool,
+}
+
+/// An entry of the table of bots.
+#[derive(Serialize)]
+struct Stored<'a> {
+    #[serde(flatten)]
+    bot: &'a Bot,
+    grant: Grant,
 }
 
 /// Response to `GET /v1/bots`.
@@ -53,6 +65,8 @@ fn describe_token(schema: &mut schemars::Schema) {
 pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<Reply, Refusal> {
     call.require(Action::ManageBots)?;
     let (admin, name) = (call.actor()?, call.json::<NameRequest>().await?.validate()?);
+    let grant = call.grant()?;
+    Box::pin(admins::confirm(context, &admin, &grant)).await?;
     let user_id = format!("{}{}", UserId::BOT_PREFIX, names::random::<8>());
     let user_id = UserId::new(user_id).expect("a short hex id is valid");
     let stream = context.world.user_stream_id(&admin.tenant, &user_id);
@@ -63,21 +77,50 @@ pub(crate) async fn create(context: &ServiceContext, mut call: Call) -> Result<R
     });
     let actor = Actor { tenant: admin.tenant.clone(), user: user_id.clone(), device: None };
     let stream = stream.ok_or_else(|| not_found("tenant"))?;
-    let bot = Bot { user_id, name, created_by: admin.user.clone(), created_ms: unix_ms() };
+    let (created_by, created_ms) = (admin.user.clone(), unix_ms());
+    let bot = Bot { user_id, name, created_by, created_ms, paused: false };
     let create = async {
         context.command(stream, actor, command).await?;
-        bot_table(context, &admin.tenant).put(bot.user_id.as_str(), &bot).await
+        bot_table(context, &admin.tenant)
+            .put(bot.user_id.as_str(), &Stored { bot: &bot, grant })
+            .await
     };
     audit::perform(context, &admin, "bot.create", json!({"user_id": bot.user_id}), create).await?;
     Ok(Reply::json(201, &bot))
 }
 
 /// `GET /v1/bots`
-pub(crate) async fn list(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
+pub(crate) async fn list(
+    context: &ServiceContext,
+    accounts: &Accounts,
+    call: Call,
+) -> Result<Reply, Refusal> {
     call.require(Action::ManageBots)?;
-    let bots = bot_table(context, &call.head.tenant).list::<Bot>("").await?;
-    let bots: Vec<Bot> = bots.into_iter().map(|(_, bot)| bot).collect();
+    let (tenant, requested) = (&call.head.tenant, tokio::time::Instant::now());
+    let mut bots = Vec::new();
+    for (_, bot) in bot_table(context, tenant).list::<Bot>("").await? {
+        let standing = accounts.bot_standing(tenant, &bot.user_id, requested.elapsed()).await?;
+        bots.push(Bot { paused: standing != Standing::Active, ..bot });
+    }
     Ok(Reply::json(200, &BotList { bots }))
+}
+
+/// `POST /v1/bots/{user}/resume`
+pub(crate) async fn resume(
+    context: &ServiceContext,
+    accounts: &Accounts,
+    call: Call,
+) -> Result<Reply, Refusal> {
+    call.require(Action::ManageBots)?;
+    let (admin, presented, id) = (call.actor()?, call.grant()?, call.path(0)?.to_owned());
+    Box::pin(admins::confirm(context, &admin, &presented)).await?;
+    let bot = bot_table(context, &admin.tenant).get::<Bot>(&id).await?;
+    let Bot { user_id, created_by, .. } = bot.ok_or_else(|| not_found("bot"))?;
+    let creator = Creator { user: created_by.clone(), grant: Grant::default(), is_admin: true };
+    let grant = accounts.renew(&admin, presented, creator).await?;
+    let assign = takeovers::assign(context, &admin.tenant, &user_id, &created_by, Some(grant));
+    audit::perform(context, &admin, "bot.resume", json!({"user_id": user_id}), assign).await?;
+    Ok(Reply::empty())
 }
 
 /// Returns `not_found` unless the bot is listed. An edge asks before it issues a new token.
@@ -88,13 +131,10 @@ pub(crate) async fn find(context: &ServiceContext, call: Call) -> Result<Reply, 
     is_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
 }
 
-/// Makes the admin in the path responsible for a bot whose tokens an edge has just revoked. The
-/// previous admin could otherwise keep reading through the bot's subscriptions.
-pub(crate) async fn hand_over(
-    context: &ServiceContext,
-    outgoing: &Outgoing,
-    call: Call,
-) -> Result<Reply, Refusal> {
+/// Makes the admin in the path responsible for a bot whose tokens an edge has just revoked.
+pub(crate) async fn hand_over(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
+    // An edge of release 0.2.0 names no caller.
+    let grant = call.grant().unwrap_or_else(|_| Grant::new(unix_ms(), None));
     let (tenant, id) = (call.head.tenant.clone(), call.path(0)?.to_owned());
     let admin = UserId::new(call.path(1)?).map_err(service::bad_request)?;
     let table = bot_table(context, &tenant);
@@ -105,10 +145,9 @@ pub(crate) async fn hand_over(
             admin: Person::new(&context.world, &tenant, &admin)?,
         };
         record(context, &tenant, takeover).await?;
-        outgoing.end_for_bot(&tenant, &bot.user_id, u64::MAX).await?;
     }
     // This also cancels an assignment that waits for another admin.
-    takeovers::assign(context, &tenant, &bot.user_id, &admin).await?;
+    takeovers::assign(context, &tenant, &bot.user_id, &admin, Some(grant)).await?;
     Ok(Reply::empty())
 }
 
@@ -169,14 +208,10 @@ pub(crate) async fn forget(
     Ok(())
 }
 
-/// Confirms to an edge that the bot in the path exists and that its creator is not suspended. This
-/// operation has no public route.
+/// Confirms to an edge that the bot in the path exists and is not paused. This operation
+/// has no public route.
 pub(crate) async fn confirm(accounts: &Accounts, call: Call) -> Result<Reply, Refusal> {
     let bot = UserId::new(call.path(0)?).map_err(|_| not_found("bot"))?;
-    match accounts.bot_state(&call.head.tenant, &bot, Duration::ZERO).await? {
-        Account::Active => Ok(Reply::empty()),
-        Account::Suspended | Account::Deleted => {
-            Err(Refusal::new(ErrorCode::Unauthenticated, "this bot's token is no longer valid"))
-        }
-    }
+    let standing = accounts.bot_standing(&call.head.tenant, &bot, Duration::ZERO).await?;
+    standing.require(ErrorCode::Unauthenticated).map(|()| Reply::empty())
 }

@@ -27,11 +27,12 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::event::AckPayload;
 use wire::command::{Actor, Answer, MeshCommand, Permission, Query, Refusal};
+use wire::revocation::Grant;
 use wire::service::{MESSAGES_HEADER, TRUNCATED_HEADER, locator, parse_locator};
 use wire::users_may::Ability;
 use wire::{ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
-use crate::accounts::{Account, Accounts};
+use crate::accounts::{Accounts, Creator, Standing};
 use crate::checks::Checks;
 use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
@@ -58,6 +59,8 @@ struct Hook {
     secret_hash: String,
     created_by: UserId,
     created_ms: u64,
+    /// Release 0.2.0 wrote none.
+    grant: Option<Grant>,
 }
 
 /// An incoming webhook.
@@ -75,6 +78,8 @@ pub(crate) struct HookView {
     created_by: UserId,
     /// When the webhook was created, in Unix milliseconds.
     created_ms: u64,
+    /// Whether its posts are rejected because its creator was signed out or suspended.
+    paused: bool,
 }
 
 /// Response to `GET /v1/conversations/{id}/hooks`.
@@ -90,6 +95,11 @@ impl Hook {
         UserId::new(format!("{}{}", UserId::HOOK_PREFIX, self.id)).expect("a short hex id is valid")
     }
 
+    fn creator(&self) -> Creator {
+        let grant = self.grant.clone().unwrap_or_else(|| Grant::new(self.created_ms, None));
+        Creator { user: self.created_by.clone(), grant, is_admin: false }
+    }
+
     fn view(&self) -> HookView {
         HookView {
             hook_id: self.id.clone(),
@@ -98,6 +108,7 @@ impl Hook {
             url: None,
             created_by: self.created_by.clone(),
             created_ms: self.created_ms,
+            paused: false,
         }
     }
 }
@@ -131,6 +142,7 @@ impl Incoming {
             secret_hash: names::hash(&rest),
             created_by: actor.user.clone(),
             created_ms: unix_ms(),
+            grant: Some(call.grant()?),
         };
         let add = |hooks: Option<Vec<Hook>>| {
             let mut hooks = hooks.unwrap_or_default();
@@ -156,8 +168,34 @@ impl Incoming {
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
         let actor = call.actor()?;
         let conversation = self.authorize(&actor, call.path(0)?).await?;
-        let hooks = self.hooks(&actor.tenant, conversation).await?;
-        Ok(Reply::json(200, &HookList { hooks: hooks.iter().map(Hook::view).collect() }))
+        let mut hooks = Vec::new();
+        for hook in self.hooks(&actor.tenant, conversation).await? {
+            let standing =
+                self.accounts.standing(&actor.tenant, &hook.creator(), Duration::ZERO).await?;
+            hooks.push(HookView { paused: standing != Standing::Active, ..hook.view() });
+        }
+        Ok(Reply::json(200, &HookList { hooks }))
+    }
+
+    /// `POST /v1/conversations/{id}/hooks/{hook}/resume`
+    pub(crate) async fn resume(&self, call: Call) -> Result<Reply, Refusal> {
+        let (actor, presented, id) = (call.actor()?, call.grant()?, call.path(1)?.to_owned());
+        let conversation = self.authorize(&actor, call.path(0)?).await?;
+        let hook =
+            self.hooks(&actor.tenant, conversation).await?.into_iter().find(|it| it.id == id);
+        let creator = hook.ok_or_else(|| not_found("hook"))?.creator();
+        let grant = self.accounts.renew(&actor, presented, creator).await?;
+        let renew = |mut hooks: Option<Vec<Hook>>| {
+            if let Some(hook) = hooks.iter_mut().flatten().find(|hook| hook.id == id) {
+                hook.grant = Some(grant.clone());
+            }
+            Ok(hooks)
+        };
+        let (table, key) = (self.table(&actor.tenant), conversation.to_string());
+        let detail = json!({"conversation_id": conversation, "hook_id": id});
+        audit::perform(&self.context, &actor, "hook.resume", detail, table.update(&key, renew))
+            .await?;
+        Ok(Reply::empty())
     }
 
     /// `DELETE /v1/conversations/{id}/hooks/{hook}`
@@ -282,11 +320,8 @@ impl Incoming {
         if self.accounts.is_suspended(tenant, &hook.user()).await? {
             return forbidden("the hook is suspended");
         }
-        match self.accounts.state(tenant, &hook.created_by, Duration::ZERO).await? {
-            Account::Active => {}
-            Account::Suspended => return forbidden("the hook's creator is suspended"),
-            Account::Deleted => return forbidden("the hook's creator was deleted"),
-        }
+        let standing = self.accounts.standing(tenant, &hook.creator(), Duration::ZERO).await?;
+        standing.require(ErrorCode::Forbidden)?;
         let creator = Actor { tenant: tenant.clone(), user: hook.created_by.clone(), device: None };
         match self.context.query(conversation, Some(creator), MAY_MANAGE).await {
             Err(refusal)

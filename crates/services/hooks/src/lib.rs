@@ -7,12 +7,14 @@
 //! | `outgoing` | turns a committed change into a signed POST to a subscriber |
 //! | [`checks`] | has the tenant's application approve a message before it is committed |
 //! | `bots` | users whose tokens are signed by the mesh itself |
-//! | `accounts` | stops all three when their creator is suspended or deleted, and a person's subscriptions when their token is revoked |
+//! | `accounts` | pauses all three when their creator is signed out, demoted or suspended |
+//! | `admins` | detects demotions at an identity provider |
 //! | `previews` | fetches the title, description and image of a page that a message links to |
 //!
 //! A webhook receiver never blocks a shard's cursor. URLs, secrets and bodies are never logged.
 
 mod accounts;
+mod admins;
 mod bots;
 pub mod checks;
 mod incoming;
@@ -33,6 +35,7 @@ use service::{
     bad_request,
 };
 use wire::command::Refusal;
+use wire::revocation::Grant;
 use wire::{ErrorCode, TenantId, ZoneId};
 
 use accounts::Accounts;
@@ -113,6 +116,7 @@ impl Handler for Hooks {
             "create_hook" => self.incoming.create(call).await,
             "hooks" => self.incoming.list(call).await,
             "delete_hook" => self.incoming.delete(call).await,
+            "resume_hook" => Box::pin(self.incoming.resume(call)).await,
             "post" => Box::pin(self.incoming.post(call)).await,
             "subscribe" => self.outgoing.subscribe(call).await,
             "subscriptions" => Box::pin(self.outgoing.list(call)).await,
@@ -123,10 +127,11 @@ impl Handler for Hooks {
             "resend" => Box::pin(self.outgoing.resend(call)).await,
             "resume" => Box::pin(self.outgoing.resume(call)).await,
             "create_bot" => bots::create(&self.context, call).await,
-            "bots" => bots::list(&self.context, call).await,
+            "bots" => Box::pin(bots::list(&self.context, &self.accounts, call)).await,
+            "resume_bot" => Box::pin(bots::resume(&self.context, &self.accounts, call)).await,
             "delete_bot" => bots::delete(&self.context, &self.outgoing, call).await,
             "find_bot" => bots::find(&self.context, call).await,
-            "hand_over_bot" => Box::pin(bots::hand_over(&self.context, &self.outgoing, call)).await,
+            "hand_over_bot" => Box::pin(bots::hand_over(&self.context, call)).await,
             "check_bot" => bots::confirm(&self.accounts, call).await,
             "note_roles" => self.outgoing.note_roles(call).await,
             "wants_digests" => self.outgoing.wants_digests(call).await,
@@ -142,6 +147,7 @@ impl Handler for Hooks {
         self.incoming.forget(tenant, target).await?;
         if let Target::User(user) = target {
             bots::forget(&self.context, &self.outgoing, tenant, user).await?;
+            admins::forget(&self.context, tenant, user).await?;
         }
         self.outgoing.forget(request).await.map(|()| Forgotten::default())
     }
@@ -175,10 +181,12 @@ impl Hooks {
             Revocation::BotTakeover { bot, admin } => {
                 let context = &self.context;
                 if let Some(id) = takeovers::find_bot(context, tenant, bot.as_str()).await? {
-                    self.outgoing.end_for_bot(tenant, &id, ts_ms).await?;
+                    let grant = Some(Grant::new(ts_ms, None));
                     // There is no caller if the backup has no trace of the new admin.
                     match &call.head.caller {
-                        Some(it) => takeovers::assign(context, tenant, &id, &it.actor.user).await?,
+                        Some(it) => {
+                            takeovers::assign(context, tenant, &id, &it.actor.user, grant).await?
+                        }
                         None => takeovers::defer(context, tenant, &bot, &admin.subject).await?,
                     }
                 }

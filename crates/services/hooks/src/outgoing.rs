@@ -36,7 +36,7 @@ use tasks::clock::unix_time;
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
 
-use crate::accounts::{self, Accounts};
+use crate::accounts::{Accounts, Standing};
 use crate::{Config, not_found};
 pub(crate) use dispatcher::Dispatcher;
 use health::Health;
@@ -90,15 +90,17 @@ impl Outgoing {
             .ok_or_else(|| not_found("tenant"))
     }
 
-    /// Returns whether a subscription's events are held back by a demotion or a revocation.
-    async fn is_paused(
+    /// Returns the standing of a subscription's owner. Events are held back unless it is active.
+    async fn standing(
         &self,
         tenant: &TenantId,
         subscription: &Subscription,
-    ) -> Result<bool, Refusal> {
-        let Subscription { owner, state, grant, .. } = subscription;
-        Ok(*state == State::Demoted
-            || self.accounts.is_revoked(tenant, owner, grant, accounts::LAG).await?)
+        max_age: Duration,
+    ) -> Result<Standing, Refusal> {
+        if subscription.state == State::Demoted {
+            return Ok(Standing::Demoted);
+        }
+        Box::pin(self.accounts.standing(tenant, &subscription.creator(), max_age)).await
     }
 
     /// Makes one delivery attempt, and abandons it if `slot` is evicted. The response body is never

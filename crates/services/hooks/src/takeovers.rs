@@ -6,20 +6,25 @@
 use serde_json::{Value, json};
 use service::{ServiceContext, Table};
 use wire::command::Refusal;
+use wire::revocation::Grant;
 use wire::{Subject, TenantId, UserId};
 
 use crate::bot_table;
 
-/// Makes an admin responsible for a bot, unless it has been deleted.
+/// Makes an admin responsible for a bot, unless it has been deleted. `grant` replaces the bot's.
 pub(crate) async fn assign(
     context: &ServiceContext,
     tenant: &TenantId,
     bot: &UserId,
     admin: &UserId,
+    grant: Option<Grant>,
 ) -> Result<(), Refusal> {
     let assign = |mut stored: Option<Value>| {
         if let Some(stored) = &mut stored {
             stored["created_by"] = json!(admin);
+            if let Some(grant) = &grant {
+                stored["grant"] = json!(grant);
+            }
         }
         Ok(stored)
     };
@@ -48,7 +53,7 @@ pub(crate) async fn complete(
     for (key, admin) in table.list::<Subject>("").await? {
         if admin == Subject::of(tenant, user) {
             match find_bot(context, tenant, &key).await? {
-                Some(bot) => assign(context, tenant, &bot, user).await?,
+                Some(bot) => assign(context, tenant, &bot, user, None).await?,
                 None => table.delete(&key).await?,
             }
         }

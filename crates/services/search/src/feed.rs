@@ -92,10 +92,10 @@ impl Feed {
     }
 
     /// Returns the reason why this region's store rejects writes, if it does. An index on the same
-    /// disk must not use up the store's reserved space.
+    /// disk may use only part of the reserve, which it needs because a purge waits for it.
     pub(crate) fn disk_fault(&self) -> Option<String> {
         let local = ShardId { durability: Durability::Region, ..*self.shards.first()? };
-        self.context.store.rejects_writes(local, WriteKind::Ordinary)
+        self.context.store.rejects_writes(local, WriteKind::Essential)
     }
 
     async fn step(&self, shard: ShardId, frame: &LogFrame, cursor: Position) -> Step {

@@ -434,7 +434,8 @@ export const en = {
   hookLag: (time: string) => `Behind by ${time}`,
   hookLastError: "Last error:",
   hookSkip: "Skip failing events",
-  hookRevoked: "Paused because its creator was signed out. Resume it only if you recognise it.",
+  hookRevoked:
+    "Paused because its creator was signed out or lost access. Resume it only if you recognise it.",
   hookResume: "Resume",
   hookResend: "Resend",
   hookAbandoned: "Last skipped event:",

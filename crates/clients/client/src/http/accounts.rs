@@ -98,6 +98,14 @@ impl Http {
         self.request_empty(Method::DELETE, &format!("/v1/invitations/{}", encode(id))).await
     }
 
+    /// Resumes a paused invitation.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn resume_invitation(&self, id: &str) -> Result<(), HttpError> {
+        self.request_empty(Method::POST, &format!("/v1/invitations/{}/resume", encode(id))).await
+    }
+
     /// Fetches a page of the tenant's accounts.
     ///
     /// # Errors

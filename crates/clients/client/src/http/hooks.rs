@@ -16,6 +16,9 @@ pub struct Hook {
     pub name: Option<String>,
     /// The secret URL, which lets anyone post to the conversation. Returned only at creation.
     pub url: Option<String>,
+    /// Whether its creator was signed out or suspended. See [`Http::resume_hook`].
+    #[serde(default)]
+    pub paused: bool,
 }
 
 /// An outgoing webhook.
@@ -73,6 +76,9 @@ pub struct Bot {
     pub user_id: String,
     /// The bot's token. Returned only at creation.
     pub token: Option<String>,
+    /// Whether its creator was signed out, demoted or suspended. See [`Http::resume_bot`].
+    #[serde(default)]
+    pub paused: bool,
 }
 
 impl Http {
@@ -209,5 +215,26 @@ impl Http {
     /// See [`HttpError`].
     pub async fn delete_bot(&self, user: &str) -> Result<(), HttpError> {
         self.request_empty(Method::DELETE, &format!("/v1/bots/{}", encode(user))).await
+    }
+
+    /// Resumes a paused bot, whose token then works again.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn resume_bot(&self, user: &str) -> Result<(), HttpError> {
+        self.request_empty(Method::POST, &format!("/v1/bots/{}/resume", encode(user))).await
+    }
+
+    /// Resumes a paused incoming webhook.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn resume_hook(
+        &self,
+        conversation: ConversationId,
+        id: &str,
+    ) -> Result<(), HttpError> {
+        let path = format!("/v1/conversations/{conversation}/hooks/{}/resume", encode(id));
+        self.request_empty(Method::POST, &path).await
     }
 }

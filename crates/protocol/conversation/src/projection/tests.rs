@@ -158,6 +158,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         uses: 1,
         revoked: false,
         created_ver: 0,
+        created_ms: 0,
     };
     let invites = InvitesChanged { by: user("ann"), invites: vec![invite], revokes_all: false };
     let thread = Draft { thread: Some(2), ..sent.draft.clone() };

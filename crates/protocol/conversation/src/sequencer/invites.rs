@@ -113,8 +113,17 @@ impl Conversation {
         })?;
         let (by, expires_at_ms) = (actor.user.clone(), now_ms + ttl_ms);
         let (uses, created_ver) = (0, self.head_ver + 1);
-        let invite =
-            Invite { number, key, by, expires_at_ms, max_uses, uses, revoked: false, created_ver };
+        let invite = Invite {
+            number,
+            key,
+            by,
+            expires_at_ms,
+            max_uses,
+            uses,
+            revoked: false,
+            created_ver,
+            created_ms: now_ms,
+        };
         Ok(self.invites_changed(context, &actor.user, vec![invite]))
     }
 
@@ -227,6 +236,7 @@ impl Conversation {
             name: self.name().unwrap_or_default(),
             member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
             invited_by: invite.by.clone(),
+            granted_ms: Some(invite.granted_ms()),
         })
     }
 

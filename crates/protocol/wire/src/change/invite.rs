@@ -27,6 +27,19 @@ pub struct Invite {
     /// after this `ver` cannot join with it.
     #[serde(default)]
     pub created_ver: u64,
+    /// When it was created, in Unix milliseconds, or 0 if release 0.2.0 created it.
+    #[serde(default)]
+    pub created_ms: u64,
+}
+
+impl Invite {
+    /// Returns the time by which a sign-out of its creator is judged. If that is unknown, the link
+    /// is assumed to have the default lifetime.
+    #[must_use]
+    pub fn granted_ms(&self) -> u64 {
+        let assumed_ms = self.expires_at_ms.saturating_sub(crate::limits::INVITE_MS_DEFAULT);
+        if self.created_ms > 0 { self.created_ms } else { assumed_ms }
+    }
 }
 
 /// See [`Event::InvitesChanged`](super::Event::InvitesChanged).

@@ -139,7 +139,7 @@ pub struct InvitationResponse {
     pub expires_at_ms: u64,
 }
 
-/// An invitation that can still be used.
+/// An invitation that has neither expired nor been used up.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct InvitationEntry {
@@ -153,6 +153,9 @@ pub struct InvitationEntry {
     pub created_ms: u64,
     /// When the code expires, in Unix milliseconds.
     pub expires_at_ms: u64,
+    /// Whether the code is rejected because its creator was signed out, demoted, suspended or erased.
+    #[serde(default)]
+    pub paused: bool,
 }
 
 /// Response to `GET /v1/invitations`.

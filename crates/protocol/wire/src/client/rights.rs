@@ -88,18 +88,22 @@ pub struct InviteEntry {
     pub max_uses: Option<u32>,
     /// Number of users who have joined with the link.
     pub uses: u32,
+    /// Whether the link is rejected because its creator was signed out or suspended.
+    #[serde(default)]
+    pub paused: bool,
 }
 
 impl InviteEntry {
     /// Builds the entry for a stored invite.
     #[must_use]
-    pub fn new(invite: &Invite) -> Self {
+    pub fn new(invite: &Invite, paused: bool) -> Self {
         Self {
             invite_id: HEXLOWER.encode(&invite.key),
             invited_by: invite.by.to_string(),
             expires_at_ms: invite.expires_at_ms,
             max_uses: invite.max_uses,
             uses: invite.uses,
+            paused,
         }
     }
 

@@ -386,6 +386,8 @@ pub enum Answer {
         member_count: u32,
         /// The creator of the link.
         invited_by: UserId,
+        /// See [`Invite::granted_ms`](crate::change::Invite::granted_ms). Release 0.2.0 sends none.
+        granted_ms: Option<u64>,
     },
     /// Response to [`Query::Reactors`](super::Query::Reactors).
     Reactors {
@@ -529,7 +531,7 @@ kinds! {
     110 => Invited { expires_at_ms },
     111 => Restrictions { restrictions, next },
     112 => Invites(invites),
-    113 => InvitePreview { name, member_count, invited_by },
+    113 => InvitePreview { name, member_count, invited_by; granted_ms },
     114 => Reactors { users, next },
     119 => Membership { head_seq, head_ver, joined_seq, visibility },
     120 => Person(person),

@@ -170,6 +170,7 @@ pub(super) fn invite() -> Invite {
         uses: 1,
         revoked: false,
         created_ver: 0,
+        created_ms: 0,
     }
 }
 

@@ -26,7 +26,7 @@ use super::health::DeliveryError;
 use super::notices::{Notice, Queue, Stage, Subject};
 use super::retry::{Attempt, Verdict};
 use super::subscriptions::{State, Subscription};
-use crate::accounts::{self, Account};
+use crate::accounts::{self, Standing};
 
 /// Maximum number of concurrent posts from one queue to one subscription.
 const CONCURRENT_POSTS_MAX: usize = 32;
@@ -267,8 +267,7 @@ impl Outgoing {
             return abandon(DeliveryError::unattempted("expired")).await.map(|()| None);
         }
         let pause = pause.filter(|_| notice.stage == Stage::Waiting);
-        let account = self.accounts.state(tenant, &subscription.owner, accounts::LAG).await?;
-        if account != Account::Active || self.is_paused(tenant, subscription).await? {
+        if self.standing(tenant, subscription, accounts::LAG).await? != Standing::Active {
             if pause.is_some() && !is_outdated(notice) {
                 return Ok(pause);
             }

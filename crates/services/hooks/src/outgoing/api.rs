@@ -23,8 +23,8 @@ use super::event::EventType;
 use super::health::DeliveryError;
 use super::signature::Secret;
 use super::subscriptions::{SUBSCRIPTIONS_PER_LIST, State, Subscription};
-use crate::accounts::{self, Grant};
-use crate::{bad_request, names, not_found, over_quota, record};
+use crate::accounts::{self, Standing};
+use crate::{admins, bad_request, names, not_found, over_quota, record};
 
 const URL_BYTES: usize = 2_048;
 const DEAD_LETTERS_LISTED: usize = 200;
@@ -59,6 +59,8 @@ pub(crate) struct SubscriptionView {
     /// Null if the subscription covers the whole tenant.
     conversation_id: Option<ConversationId>,
     state: State,
+    /// Whether its events are held back because its creator was signed out, demoted or suspended.
+    paused: bool,
     /// The latest failed attempt to deliver an event. It remains after later attempts succeed.
     last_error: Option<DeliveryError>,
     /// The age of the oldest undelivered event in milliseconds, or 0 if none is waiting.
@@ -129,7 +131,10 @@ impl Outgoing {
             call.require(Action::ManageSubscriptions)?;
         }
         self.check_url(&actor.tenant, &url).await?;
-        let grant = Grant::of(&call)?;
+        let grant = call.grant()?;
+        if conversation.is_none() {
+            Box::pin(admins::confirm(&self.context, &actor, &grant)).await?;
+        }
         let subscription = Subscription {
             id: format!("sub_{}", names::random::<12>()),
             owner: actor.user.clone(),
@@ -164,12 +169,9 @@ impl Outgoing {
         add(&mut self.subscriptions.in_list(&actor.tenant, &subscription.list()).await?)?;
         let create = async {
             self.subscriptions.update(&actor.tenant, &subscription.list(), add).await?;
-            // Edges learn of a deletion or a demotion with a delay. This check follows the write,
-            // so a concurrent one either finds the subscription or is noticed here.
-            let mut checked = accounts::reject_deleted_bot(&self.context, &actor).await;
-            if checked.is_ok() && conversation.is_none() {
-                checked = accounts::reject_demoted_account(&self.context, &actor).await;
-            }
+            // Edges learn of a deletion with a delay. This check follows the write, so a concurrent
+            // one either finds the subscription or is noticed here.
+            let checked = accounts::reject_deleted_bot(&self.context, &actor).await;
             if checked.is_err() {
                 self.remove(&actor.tenant, std::slice::from_ref(&subscription)).await?;
             }
@@ -219,21 +221,32 @@ impl Outgoing {
         subscription: &Subscription,
         requested: Instant,
     ) -> Result<SubscriptionView, Refusal> {
-        let Subscription { owner, grant, .. } = subscription;
-        let is_revoked = !subscription.has_ended()
-            && self.accounts.is_revoked(tenant, owner, grant, requested.elapsed()).await?;
-        let state = if is_revoked { State::Revoked } else { subscription.state };
-        Ok(view(Subscription { state, ..subscription.clone() }))
+        if subscription.has_ended() {
+            return Ok(view(subscription.clone()));
+        }
+        let standing = self.standing(tenant, subscription, requested.elapsed()).await?;
+        let state = match standing {
+            Standing::Revoked => State::Revoked,
+            Standing::Demoted => State::Demoted,
+            Standing::Active | Standing::Suspended | Standing::Deleted => subscription.state,
+        };
+        let is_expired = subscription.state_at(unix_ms()) == State::Expired;
+        let view = view(subscription.clone());
+        let state = if is_expired && state != State::Revoked { State::Expired } else { state };
+        Ok(SubscriptionView { state, paused: standing != Standing::Active, ..view })
     }
 
     /// `POST /v1/subscriptions/{id}/resume`
     pub(crate) async fn resume(&self, call: Call) -> Result<Reply, Refusal> {
-        let (actor, presented) = (call.actor()?, Grant::of(&call)?);
+        let (actor, presented) = (call.actor()?, call.grant()?);
         let (tenant, subscription) = self.lookup_running(call).await?;
-        let grant = self.accounts.renew(&actor, presented, &subscription.owner).await?;
+        let grant = self.accounts.renew(&actor, presented, subscription.creator()).await?;
         let renew = |all: &mut Vec<Subscription>| {
             if let Some(own) = all.iter_mut().find(|it| it.id == subscription.id) {
                 own.grant = grant.clone();
+                if own.state == State::Demoted && own.owner != actor.user {
+                    own.state = State::Active;
+                }
             }
             Ok(())
         };
@@ -268,23 +281,6 @@ impl Outgoing {
     /// Ends a subscription again after a restore.
     pub(crate) async fn repeat_gone(&self, tenant: &TenantId, id: &str) -> Result<(), Refusal> {
         self.subscriptions.update_by_id(tenant, id, |it| it.state = State::Gone).await
-    }
-
-    /// Ends the subscriptions that a bot created until `until_ms`. They stay listed, so that its new
-    /// admin can review them.
-    pub(crate) async fn end_for_bot(
-        &self,
-        tenant: &TenantId,
-        bot: &UserId,
-        until_ms: u64,
-    ) -> Result<(), Refusal> {
-        let end = |all: &mut Vec<Subscription>| {
-            for subscription in all.iter_mut().filter(|it| it.created_ms <= until_ms) {
-                subscription.state = State::Revoked;
-            }
-            Ok(())
-        };
-        self.subscriptions.update(tenant, bot.as_str(), end).await
     }
 
     /// Deletes every subscription of a user.
@@ -399,6 +395,7 @@ fn view(subscription: Subscription) -> SubscriptionView {
         events,
         conversation_id: conversation,
         state,
+        paused: false,
         last_error: None,
         lag_ms: 0,
         expires_at_ms,

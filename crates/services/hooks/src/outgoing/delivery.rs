@@ -27,7 +27,7 @@ use super::reader::{Page, Read, Reader};
 use super::retry::Verdict;
 use super::subscriptions::{Receiver, State, Subscription};
 use super::{MESH_BACKOFF, Outgoing, event, retry_until_final};
-use crate::accounts::{self, Account};
+use crate::accounts::{self, Standing};
 
 const PAGE_CHANGES: u16 = 50;
 /// If a slow receiver keeps a page waiting for this long, the rest is read again, because its text
@@ -446,16 +446,13 @@ impl Delivery {
 
     /// Returns the next step if the subscription's owner may not receive events now.
     async fn check_owner(&self, subscription: &Subscription) -> Result<Option<Next>, Refusal> {
-        let account =
-            self.outgoing.accounts.state(&self.tenant, &subscription.owner, accounts::LAG);
-        let is_paused = self.outgoing.is_paused(&self.tenant, subscription).await?;
-        match account.await? {
-            Account::Active if !is_paused => Ok(None),
-            Account::Active | Account::Suspended => {
+        match self.outgoing.standing(&self.tenant, subscription, accounts::LAG).await? {
+            Standing::Active => Ok(None),
+            Standing::Suspended | Standing::Revoked | Standing::Demoted => {
                 self.mailbox.set_retrying(true);
                 Ok(Some(Next::Retry(accounts::LAG)))
             }
-            Account::Deleted => self.disable(subscription, State::Left).await.map(Some),
+            Standing::Deleted => self.disable(subscription, State::Left).await.map(Some),
         }
     }
 

@@ -17,11 +17,12 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use wire::change::Change;
 use wire::command::Refusal;
+use wire::revocation::Grant;
 use wire::{ConversationId, TenantId, UserId};
 
 use super::event::EventType;
 use super::signature::Secret;
-use crate::accounts::Grant;
+use crate::accounts::Creator;
 use crate::{names, record};
 
 /// The capacity of a [list](Subscription::list).
@@ -72,17 +73,6 @@ pub(super) struct Subscription {
     pub(super) missed_since_ms: Option<u64>,
 }
 
-/// A token that a user has presented. The greatest one applies. `iat` cannot order the tokens of one
-/// second, so among those a demotion wins, unless it was presented before the subscription existed.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-pub(super) struct Presented {
-    pub(super) issued_ms: u64,
-    /// Whether it lacks `tenant_admin`.
-    pub(super) lacks_role: bool,
-    /// When the edge received it.
-    pub(super) seen_ms: Option<u64>,
-}
-
 /// The state of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -94,12 +84,12 @@ pub(super) enum State {
     Gone,
     /// The creator can no longer read the conversation.
     Left,
-    /// The creator is a bot that another admin has taken over, which ends the subscription, or a
-    /// person whose token was revoked, which holds events back until a `resume`.
-    // Stored for a bot, and derived like `Failing` for a person.
+    /// The token that created it was revoked. Events are held back until a `resume`.
+    // Derived like `Failing`. Release 0.2.0 stored it for a bot that another admin had taken over.
     Revoked,
-    /// The subscription covers the whole tenant, and its creator's latest token lacks the
-    /// `tenant_admin` role. Events are held back until a token has the role.
+    /// Its creator needed the `tenant_admin` role, and has lost it. Events are held back until they
+    /// regain it, or until a `resume`.
+    // Derived like `Failing`. Release 0.2.0 stored it.
     Demoted,
     /// An attempt has failed, and events are waiting for a retry.
     // Derived when subscriptions are listed, and never stored.
@@ -133,25 +123,18 @@ impl Subscription {
         if is_expired && !self.has_ended() { State::Expired } else { self.state }
     }
 
-    /// Applies a token of the owner, unless a newer one is known. The admin role renews the
-    /// subscription for `ttl_ms`.
-    pub(super) fn present(&mut self, token: Presented, now_ms: u64, ttl_ms: u64) {
+    pub(super) fn creator(&self) -> Creator {
+        let (user, grant) = (self.owner.clone(), self.grant.clone());
+        Creator { user, grant, is_admin: self.conversation.is_none() }
+    }
+
+    /// Renews the subscription for `ttl_ms`, given its owner's newest token, which has the admin role.
+    pub(super) fn renew(&mut self, issued_ms: u64, now_ms: u64, ttl_ms: u64) {
         let Some(expires_at_ms) = self.expires_at_ms.filter(|_| !self.has_ended()) else { return };
-        let known = Presented {
-            issued_ms: self.role_ms,
-            lacks_role: self.state == State::Demoted,
-            seen_ms: None,
-        };
-        let precedes_creation = token.issued_ms == self.role_ms
-            && token.seen_ms.is_some_and(|seen_ms| seen_ms <= self.created_ms);
-        if (token < known || precedes_creation) && token.lacks_role != known.lacks_role {
+        if self.state == State::Demoted && issued_ms <= self.role_ms {
             return;
         }
-        self.role_ms = self.role_ms.max(token.issued_ms);
-        if token.lacks_role {
-            self.state = State::Demoted;
-            return;
-        }
+        self.role_ms = self.role_ms.max(issued_ms);
         let renewal_ms = now_ms + ttl_ms;
         if expires_at_ms <= now_ms {
             self.note_missed(expires_at_ms);
@@ -383,33 +366,5 @@ impl Subscriptions {
 
     fn table(&self, tenant: &TenantId) -> Table {
         self.context.table(tenant, TABLE).bounded()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_newest_token_decides_the_role_and_a_demotion_wins_a_tie() {
-        let stored = serde_json::json!({
-            "id": "s", "owner": "ann", "url": "", "events": [], "secret": Secret::random(),
-            "created_ms": 0, "state": "active", "skips": 0, "expires_at_ms": 9,
-        });
-        let mut subscription: Subscription = serde_json::from_str(&stored.to_string()).unwrap();
-        subscription.present(Presented { issued_ms: 0, lacks_role: true, seen_ms: Some(0) }, 0, 9);
-        assert_eq!(subscription.state, State::Active, "the token preceded the subscription");
-        for (issued_ms, lacks_role, state) in [
-            (2, false, State::Active),
-            (1, true, State::Active),
-            (2, true, State::Demoted),
-            (2, false, State::Demoted),
-            (4, true, State::Demoted),
-            (3, false, State::Demoted),
-            (5, false, State::Active),
-        ] {
-            subscription.present(Presented { issued_ms, lacks_role, seen_ms: Some(1) }, 0, 9);
-            assert_eq!(subscription.state, state, "{issued_ms} {lacks_role}");
-        }
     }
 }

@@ -23,6 +23,10 @@ export function Invitations() {
     confirm(ta.revoke, ta.revokeWarning, () =>
       http.delete("/v1/invitations/{id}", { path: { id } }).then(reload),
     );
+  const resume = (id: string) =>
+    confirm(t.hookResume, t.hookRevoked, () =>
+      http.post("/v1/invitations/{id}/resume", { path: { id } }).then(reload),
+    );
   return (
     <>
       <button
@@ -37,18 +41,25 @@ export function Invitations() {
         <details open>
           <summary>{ta.openInvitations}</summary>
           <ul class="records">
-            {items.map(({ invitation_id: id, created_ms, uses, max_uses, expires_at_ms }) => (
-              <Row
-                key={id}
-                picture={<Icon name="link" />}
-                title={ta.createdAt(formatDate(created_ms))}
-                facts={[ta.used(uses, max_uses), t.until(formatDate(expires_at_ms))]}
-              >
-                <button type="button" class="chip" onClick={() => revoke(id)}>
-                  {ta.revoke}
-                </button>
-              </Row>
-            ))}
+            {items.map(
+              ({ invitation_id: id, created_ms, uses, max_uses, expires_at_ms, paused }) => (
+                <Row
+                  key={id}
+                  picture={<Icon name="link" />}
+                  title={ta.createdAt(formatDate(created_ms))}
+                  facts={[ta.used(uses, max_uses), t.until(formatDate(expires_at_ms))]}
+                >
+                  {paused && (
+                    <button type="button" class="chip" onClick={() => resume(id)}>
+                      {t.hookResume}
+                    </button>
+                  )}
+                  <button type="button" class="chip" onClick={() => revoke(id)}>
+                    {ta.revoke}
+                  </button>
+                </Row>
+              ),
+            )}
           </ul>
         </details>
       )}

@@ -62,12 +62,19 @@ export function HookLists({ id }: { id?: string }) {
 function Incoming({ id }: { id: string }) {
   const route = "/v1/conversations/{id}/hooks";
   const list = async () =>
-    (await http.get(route, { path: { id } })).hooks.map(({ hook_id, name, created_by }) => ({
-      id: hook_id,
-      name: name ?? hook_id,
-      detail: <bdi>{nameOf(created_by)}</bdi>,
-      remove: () => http.delete(`${route}/{hook_id}`, { path: { id, hook_id } }),
-    }));
+    (await http.get(route, { path: { id } })).hooks.map(
+      ({ hook_id, name, created_by, paused }) => ({
+        id: hook_id,
+        name: name ?? hook_id,
+        detail: <bdi>{nameOf(created_by)}</bdi>,
+        status: paused && (
+          <Revoked
+            resume={() => http.post(`${route}/{hook_id}/resume`, { path: { id, hook_id } })}
+          />
+        ),
+        remove: () => http.delete(`${route}/{hook_id}`, { path: { id, hook_id } }),
+      }),
+    );
   return (
     <Credentials
       hint={t.incomingHint}
@@ -82,10 +89,13 @@ function Incoming({ id }: { id: string }) {
 
 function Bots() {
   const list = async () =>
-    (await http.get("/v1/bots")).bots.map(({ user_id: user, name }) => ({
+    (await http.get("/v1/bots")).bots.map(({ user_id: user, name, paused }) => ({
       id: user,
       name: name ?? user,
       detail: <bdi>{user}</bdi>,
+      status: paused && (
+        <Revoked resume={() => http.post("/v1/bots/{user}/resume", { path: { user } })} />
+      ),
       remove: () => http.delete("/v1/bots/{user}", { path: { user } }),
     }));
   return (
@@ -135,14 +145,14 @@ function Outgoing({ conversation_id }: { conversation_id: string | null }) {
 }
 
 function Health(subscription: Subscription) {
-  const { subscription_id: id, last_error: error, lag_ms, state, created_by } = subscription;
+  const { subscription_id: id, last_error: error, lag_ms, state, paused } = subscription;
   const isFailing = state === "failing";
   const cause = error?.error === "address_forbidden" ? t.hookForbidden : t.hookUnreachable;
   const skip = () => http.post("/v1/subscriptions/{id}/skip", { path: { id } });
   const resume = () => http.post("/v1/subscriptions/{id}/resume", { path: { id } });
   return (
     <>
-      {state === "revoked" && !created_by.startsWith("bot:") && <Revoked resume={resume} />}
+      {paused && <Revoked resume={resume} />}
       {(isFailing || lag_ms > LAG_MIN_MS) && <p class="error">{t.hookLag(formatLag(lag_ms))}</p>}
       {isFailing && <Once label={t.hookSkip} run={skip} />}
       {error && (
