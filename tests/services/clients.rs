@@ -35,7 +35,8 @@ fn chat(mesh: &Mesh, dir: &Path, (user, group): (&str, ConversationId), lines: &
 #[tokio::test(flavor = "multi_thread")]
 async fn the_terminal_and_the_sdk_reach_every_service() {
     let mesh = Mesh::for_load("one-region");
-    let ann = sdk(&mesh, &mesh.run_ok(&["token", "--user", "ann", "--role", "tenant_admin"]));
+    let admin = || sdk(&mesh, &mesh.run_ok(&["token", "--user", "ann", "--role", "tenant_admin"]));
+    let ann = admin();
     let bob = sdk(&mesh, &mesh.token("bob"));
     let new =
         CreateGroup { name: "deck".into(), members: vec!["bob".into()], ..Default::default() };
@@ -70,7 +71,8 @@ async fn the_terminal_and_the_sdk_reach_every_service() {
     let report = ann.open_reports(None).await.unwrap().reports.remove(0);
     assert_eq!(report.message.unwrap().body, "🔥 the lantern is lit");
     ann.resolve_report(&report.report_id, &ReportAction::DeleteMessage).await.unwrap();
-    registrations_are_created_and_deleted(&ann, group).await;
+    // The terminal's token was newer and had no role, which counts as a demotion.
+    registrations_are_created_and_deleted(&admin(), group).await;
     a_mention_rings_the_bell(&mesh, group).await;
 }
 
