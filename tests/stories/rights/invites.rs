@@ -55,7 +55,9 @@ pub(super) async fn a_link_stops_with_its_creators_account(mesh: &Mesh) {
     root.request_ok("PUT", suspension, json!({"reason": "spam"})).await;
     root.request_ok("DELETE", &format!("/v1/bots/{bot_id}"), NONE).await;
     assert_eq!([visitor.join(&by_sam).await, visitor.join(&by_bot).await], ["not_found"; 2]);
-    assert_eq!(keeper.get(&format!("/v1/groups/{group}/invites")).await, json!({"invites": []}));
+    let listed = keeper.get(&format!("/v1/groups/{group}/invites")).await;
+    let [link] = &listed["invites"].as_array().unwrap()[..] else { panic!("{listed}") };
+    assert_eq!((&link["invited_by"], &link["paused"]), (&json!("sam"), &json!(true)));
     root.request_ok("DELETE", suspension, NONE).await;
     assert_eq!(visitor.join(&by_sam).await, "ok");
 }
