@@ -1,14 +1,12 @@
 //! Creates a backup.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::PathBuf;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use compliance::backup_owner::Identity;
 use compliance::clock::Reading;
-use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
 use tasks::clock;
 use wire::Position;
@@ -18,6 +16,7 @@ use crate::files::Copier;
 use crate::inventory::Inventory;
 use crate::logs::{self, Start};
 use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
+use crate::options::CreateOptions;
 use crate::progress::Progress;
 use crate::repository::{LATEST, PROGRESS, Repository, is_outage};
 use crate::segment::{Check, Writer};
@@ -32,36 +31,6 @@ const CHAIN_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 #[derive(Debug, thiserror::Error)]
 #[error("a purge has changed the zone's cold history during the backup")]
 struct ColdHistoryChanged;
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct CreateOptions {
-    /// See [`new_id`]. The zones of one command share it.
-    pub id: String,
-    /// See [`Manifest::zones`].
-    pub zones: Vec<String>,
-    /// The verification of the chain before it is extended, or `None` to start a new chain.
-    pub extend: Option<Check>,
-    /// See [`Manifest::warnings`].
-    pub warnings: Vec<String>,
-    /// Identifies the path at which a local mesh last ran.
-    pub directory: Option<String>,
-    /// See [`compliance::ledger_mirror::registration_prefix`].
-    pub copy: u64,
-    /// The other copies of its data directory on this machine, by their `directory`.
-    pub copies: BTreeMap<String, PathBuf>,
-    /// Whether the store is a stopped copy, whose original may have run since.
-    pub is_snapshot: bool,
-    /// See [`Manifest::was_stopped`].
-    pub is_stopped: bool,
-    /// Whether to avoid reading the manifests of older chains. Such a backup expires no decisions,
-    /// so the caller must also make ordinary ones.
-    #[serde(default)]
-    pub is_routine: bool,
-    /// The newest backup of a copy of this mesh whose changes are abandoned. The destination is then
-    /// taken over from that copy.
-    #[serde(default)]
-    pub supersede: Option<String>,
-}
 
 /// Returns a unique id that starts with the current time in UTC.
 #[must_use]

@@ -22,9 +22,9 @@ use wire::{Era, Restore};
 
 use crate::decisions::{self, Decisions, Later, Skip};
 use crate::manifest::{self, Backup};
+use crate::options::RestoreOptions;
 use crate::owner;
 use crate::repository::{Location, Repository};
-use crate::restore::RestoreOptions;
 use crate::segment::{Reader, Segment, Writer, checksum};
 use crate::zone::{ZoneAccess, retry};
 

@@ -33,6 +33,7 @@ mod fork;
 mod inventory;
 mod logs;
 mod manifest;
+mod options;
 mod owner;
 mod progress;
 mod prune;
@@ -45,14 +46,15 @@ pub mod status;
 mod zone;
 
 pub use contents::Contents;
-pub use create::{CreateOptions, create, new_id};
+pub use create::{create, new_id};
 pub use decisions::{Later, Skip, merge_ledgers};
 pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
+pub use options::{CreateOptions, RestoreOptions};
 pub use owner::{NotOwner, check_destination, is_owner};
 pub use prune::{Pruned, has_expired, prune};
 pub use repository::{Location, Repository};
-pub use restore::{Repeated, RestoreOptions, needs_restore, restore};
+pub use restore::{Repeated, needs_restore, restore};
 pub use segment::Check;
 pub use zone::{Place, ZoneAccess};
 

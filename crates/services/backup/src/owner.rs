@@ -9,8 +9,8 @@ use compliance::backup_owner::{Claim, Identity, OWNERS};
 use store::StoreError;
 use wire::Era;
 
-use crate::create::CreateOptions;
 use crate::manifest::Manifest;
+use crate::options::CreateOptions;
 use crate::repository::{LATEST, Repository};
 use crate::zone::{ZoneAccess, retry};
 use crate::{decisions, manifest, status};

@@ -9,23 +9,13 @@ use wire::Durability;
 
 use crate::decisions::{Later, Skip};
 use crate::manifest::{Backup, State};
+use crate::options::RestoreOptions;
 use crate::status::{self, Phase};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess};
 use crate::{files, fork, inventory, logs, rows};
 
 /// For each restored zone, the numbers of the later decisions that its nodes will repeat.
 pub type Repeated = BTreeMap<String, Later>;
-
-#[derive(Debug, Default)]
-pub struct RestoreOptions {
-    /// A lower bound for the new range of epochs.
-    pub era: Option<u8>,
-    pub skip: Option<Skip>,
-    /// Whether the result will never serve. Nothing is then written to the repository.
-    pub is_drill: bool,
-    /// Whether the storage may still have the files of the mesh that is being replaced.
-    pub reuses_storage: bool,
-}
 
 /// Restores each zone from its backup.
 /// The result omits the zones that an earlier call has already restored.
