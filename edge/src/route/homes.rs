@@ -50,7 +50,7 @@ impl Homes {
 
     /// Evicts all entries except those of watched conversations that have moved.
     pub(super) fn evict_unwatched(&self, is_watched: impl Fn(&ConversationId, &ShardId) -> bool) {
-        // Whoever holds the lock of the watches may read this cache, so it is not locked meanwhile.
+        // Release the cache first, because a thread that holds the lock of the watches may read it.
         let mut kept = self.moved.read().clone();
         kept.retain(|conversation, home| {
             home.generation > 0 && is_watched(conversation, &home.shard)

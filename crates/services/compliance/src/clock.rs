@@ -1,7 +1,7 @@
 //! Keeps a wrong wall clock from destroying data.
 //!
 //! A zone's store records the time while the mesh runs, but only in small steps. A clock that is far
-//! from that record has jumped, or the mesh was stopped for long. Whatever deletes data by its age
+//! from that record has jumped, or the mesh was stopped for long. A job that deletes data by age
 //! then waits until the clock returns, or until an operator confirms it.
 
 use std::sync::Arc;

@@ -29,7 +29,7 @@ pub(crate) struct Creator {
     pub(crate) is_admin: bool,
 }
 
-/// What has happened to a creator. If that is a bot, it includes what has happened to the bot's own.
+/// The status of a creator. For a bot, it includes the status of the bot's own creator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Active,
