@@ -72,8 +72,8 @@ impl Replay<'_> {
         let (last, lost_ms) = (markers.last(), shared.config.losses.get(tenant).copied());
         let Some(restored_ms) = last.map(|it| it.restored_ms).max(lost_ms) else { return Ok(()) };
         // A marker is dated after every decision, even one of a clock that was ahead. New logins must
-        // not count as lost until then. Tokens are dated in whole seconds.
-        let now_ms = unix_ms() / 1_000 * 1_000;
+        // not count as lost until then.
+        let now_ms = unix_ms();
         let lost_periods: Vec<_> =
             markers.iter().map(|it| (it.backup_ms, it.restored_ms.min(now_ms))).collect();
         if let Some(last) = last {
