@@ -261,11 +261,10 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
 async fn until_outnumbered(node: &Node) -> String {
     /// Long enough to dial every peer.
     const INTERVAL: Duration = Duration::from_secs(2);
-    const NEW_PERIOD: Duration = Duration::from_secs(10);
     let started = tokio::time::Instant::now();
     loop {
         tokio::time::sleep(INTERVAL).await;
-        if let Some(reason) = node.mesh.foreign_reason(started.elapsed() < NEW_PERIOD) {
+        if let Some(reason) = node.mesh.foreign_reason(started.elapsed()) {
             return reason;
         }
     }

@@ -167,15 +167,17 @@ async fn a_core_with_another_store_is_rejected_by_cores_and_by_their_edges() {
         let error = dial(from, to).await.unwrap_err();
         assert!(error.is_refusal() && error.to_string().contains("[store]"), "{error}");
     }
-    assert!(stray.foreign_reason(true).unwrap().contains("r1/core/1"));
-    assert_eq!(stray.foreign_reason(false), None, "one core cannot stop a running one");
+    let [new, started, established] = [0, 30, 60].map(std::time::Duration::from_secs);
+    assert!(stray.foreign_reason(new).unwrap().contains("r1/core/1"));
+    assert_eq!(stray.foreign_reason(started), None, "one core cannot stop a running one");
 
     let second = start("r1/core/2", Some(1));
     dial(&second, &core).await.unwrap();
     dial(&second, &stray).await.unwrap_err();
     dial(&stray, &second).await.unwrap_err();
-    assert_eq!(second.foreign_reason(true), None);
-    assert!(stray.foreign_reason(false).is_some());
+    assert_eq!(second.foreign_reason(new), None);
+    assert!(stray.foreign_reason(started).is_some());
+    assert_eq!(stray.foreign_reason(established), None);
 }
 
 #[tokio::test]

@@ -296,14 +296,17 @@ impl Mesh {
     }
 
     /// Returns a rejection message if more cores reject this node's mesh ID than share it. A node
-    /// that `is_new` does not count itself, so it loses a tie.
+    /// that has just started loses a tie. One that has run for a minute may have users, and never
+    /// loses, however many cores are started with a wrong store.
     #[must_use]
-    pub fn foreign_reason(&self, is_new: bool) -> Option<String> {
+    pub fn foreign_reason(&self, uptime: Duration) -> Option<String> {
+        let is_new = uptime < Duration::from_secs(10);
+        let is_established = uptime >= Duration::from_secs(60);
         let links = self.ctx().peers.links();
         let agreeing = links.iter().filter(|link| link.peer.role == wire::NodeRole::Core).count();
         let reasons = self.ctx().peer_feedback.foreign_reasons();
         let is_outnumbered = reasons.len() > agreeing + usize::from(!is_new);
-        reasons.into_iter().next().filter(|_| is_outnumbered)
+        reasons.into_iter().next().filter(|_| is_outnumbered && !is_established)
     }
 
     /// Returns the world that this node announces to peers.
