@@ -106,13 +106,9 @@ pub async fn follow(store: Arc<dyn Store>, zone: Zone) {
     }
 }
 
-fn no_tenant() -> Refusal {
-    Refusal::new(ErrorCode::NotFound, "no such tenant")
-}
-
 /// Returns the time by which a job may delete a tenant's data, in Unix milliseconds.
 pub(crate) async fn confirmed_ms(shared: &Shared, tenant: &TenantId) -> Result<u64, Refusal> {
-    let zone = shared.context.world.zone_of(tenant).ok_or_else(no_tenant)?;
+    let zone = shared.zone_of(tenant)?;
     let reading = Reading::take(&*shared.context.store, zone).await.map_err(unreadable)?;
     let blocked = |jump: Jump| Refusal::new(ErrorCode::HomeUnavailable, jump.to_string());
     reading.confirmed_ms().map_err(blocked)
@@ -121,7 +117,7 @@ pub(crate) async fn confirmed_ms(shared: &Shared, tenant: &TenantId) -> Result<u
 /// Serves `hearth admin clock confirm`. Replies with the time that was confirmed.
 pub(crate) async fn confirm(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     let store = &*shared.context.store;
-    let zone = shared.context.world.zone_of(&call.head.tenant).ok_or_else(no_tenant)?;
+    let zone = shared.zone_of(&call.head.tenant)?;
     let reading = Reading::take(store, zone).await.map_err(unreadable)?;
     reading.record(store, zone, Epoch(reading.epoch().0 + 1)).await.map_err(unreadable)?;
     Ok(Reply::json(200, &format_time(reading.now_ms / 1_000)))

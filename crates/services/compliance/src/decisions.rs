@@ -23,7 +23,6 @@ use service::decisions::{Decision, Entry, RECORD_OPERATION};
 use service::{Call, Reply, bad_request};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
-use topology::world::Zone;
 use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::{ErrorCode, RegionId, Subject, TenantId, ZoneId};
@@ -193,7 +192,7 @@ async fn write(shared: &Shared, tenant: &TenantId, entries: &[Entry]) -> Result<
     let _permit = shared.ledger_writes.0.acquire().await;
     let body = serde_json::to_vec(entries).expect("plain data in memory always serializes");
     let failed = write_everywhere(shared, tenant, WRITE_OPERATION, body.into()).await?;
-    if failed.len() == zone_of(shared, tenant)?.regions.len() {
+    if failed.len() == shared.zone_of(tenant)?.regions.len() {
         return Err(Refusal::new(ErrorCode::HomeUnavailable, "no ledger can be written"));
     }
     for region in failed {
@@ -214,7 +213,7 @@ pub(crate) async fn write_everywhere(
     operation: &str,
     body: Bytes,
 ) -> Result<Vec<RegionId>, Refusal> {
-    let (zone, body) = (zone_of(shared, tenant)?, &body);
+    let (zone, body) = (shared.zone_of(tenant)?, &body);
     let away = &shared.context.regions_away(zone.id);
     let send = |region: RegionId| async move {
         let head = CallHead::new("compliance", operation, tenant.clone());
@@ -230,7 +229,7 @@ pub(crate) async fn write_everywhere(
 #[boxed_async]
 async fn write_local(shared: &Shared, tenant: &TenantId, content: Bytes) -> Result<(), Refusal> {
     let entries: Vec<Entry> = serde_json::from_slice(&content).map_err(bad_request)?;
-    let zone = zone_of(shared, tenant)?;
+    let zone = shared.zone_of(tenant)?;
     // Only a restore, or the rollback of a local mesh, can undo a decision.
     if shared.config.witnesses.is_empty() && !may_have_backup(shared, tenant).await? {
         return Ok(());
@@ -245,7 +244,7 @@ async fn write_local(shared: &Shared, tenant: &TenantId, content: Bytes) -> Resu
 
 /// Only the store can rule a backup out, because this ledger may be new, or unknown to the command.
 pub(crate) async fn may_have_backup(shared: &Shared, tenant: &TenantId) -> Result<bool, Refusal> {
-    let zone = zone_of(shared, tenant)?;
+    let zone = shared.zone_of(tenant)?;
     let ledger = shared.ledgers.for_reading(tenant).await?;
     if ledger_mirror::is_registered(&ledger, zone.id).await? {
         return Ok(true);
@@ -257,7 +256,7 @@ pub(crate) async fn may_have_backup(shared: &Shared, tenant: &TenantId) -> Resul
 /// Deletes this region's decisions after `backup_days`, unless the zone has backups, which do that.
 #[boxed_async]
 pub(crate) async fn expire(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
-    let (zone, ledger) = (zone_of(shared, tenant)?, shared.ledgers.for_reading(tenant).await?);
+    let (zone, ledger) = (shared.zone_of(tenant)?, shared.ledgers.for_reading(tenant).await?);
     if ledger_mirror::is_registered(&ledger, zone.id).await? {
         return Ok(());
     }
@@ -283,7 +282,7 @@ pub(crate) async fn read<T: DeserializeOwned + Send + 'static>(
     since_ms: u64,
 ) -> Result<Vec<T>, Refusal> {
     let ledger = &shared.ledgers.for_reading(tenant).await?;
-    let mut keys = ledger.list(&area.of_tenant(zone_of(shared, tenant)?.id, tenant)).await?;
+    let mut keys = ledger.list(&area.of_tenant(shared.zone_of(tenant)?.id, tenant)).await?;
     keys.retain(|key| time_of(key) >= Some(since_ms));
     let read = |key: String| async move {
         let content = ledger.get(&key).await?.filter(|content| is_intact(&key, content));
@@ -293,9 +292,4 @@ pub(crate) async fn read<T: DeserializeOwned + Send + 'static>(
         })
     };
     stream::iter(keys).map(read).buffered(CONCURRENT_READS_MAX).try_collect().await
-}
-
-pub(crate) fn zone_of<'a>(shared: &'a Shared, tenant: &TenantId) -> Result<&'a Zone, Refusal> {
-    let zone = shared.context.world.zone_of(tenant);
-    zone.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))
 }

@@ -41,9 +41,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use service::Cache;
 use service::pools::Pacer;
 use tokio::time::{Instant, sleep};
-use topology::world::Zone;
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, RegionId, Subject, TenantId, UserId, ZoneId};
+use wire::{ConversationId, RegionId, Subject, TenantId, UserId, ZoneId};
 
 pub(crate) use self::api::call;
 #[cfg(feature = "schema")]
@@ -111,7 +110,7 @@ async fn kept(
 /// Waits until the late mentions of the users who await an attestation have been queued.
 pub(crate) async fn wait_for_mentions(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
     // No erasure becomes `purged` while a region is away, and its consumers would never catch up.
-    let is_complete = shared.context.regions_away(zone_of(shared, tenant)?.id).is_empty();
+    let is_complete = shared.context.regions_away(shared.zone_of(tenant)?.id).is_empty();
     if is_complete && !Records::new(shared, tenant).unpurged().all().await?.is_empty() {
         history::wait_for_consumer(shared, tenant, mentions::CONSUMER).await?;
     }
@@ -155,7 +154,7 @@ pub(crate) async fn attest(
     jws: String,
     purged_ms: u64,
 ) -> Result<(), Refusal> {
-    let (records, zone) = (Records::new(shared, tenant), zone_of(shared, tenant)?);
+    let (records, zone) = (Records::new(shared, tenant), shared.zone_of(tenant)?);
     let attested = Attested { region, jws, purged_ms };
     let record = records.update(id, |record| record.attest(&attested, &zone.regions)).await?;
     match record.purged_ms {
@@ -183,12 +182,4 @@ pub(crate) async fn user_of(
     stream: ConversationId,
 ) -> Result<Option<UserId>, Refusal> {
     Ok(Box::pin(walk::Walk { shared, tenant }.user_of(stream)).await?)
-}
-
-fn zone_of<'a>(shared: &'a Shared, tenant: &TenantId) -> Result<&'a Zone, Refusal> {
-    shared.context.world.zone_of(tenant).ok_or_else(no_tenant)
-}
-
-fn no_tenant() -> Refusal {
-    Refusal::new(ErrorCode::NotFound, "no such tenant")
 }

@@ -40,6 +40,9 @@ use std::sync::Arc;
 
 use objects::Scope;
 use service::{Service, ServiceContext, StartError};
+use topology::world::Zone;
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId};
 
 pub use crate::erasure::{parse_time, stored_lists};
 pub use crate::erasure_queue::is_tenant_erased;
@@ -128,6 +131,14 @@ impl Shared {
             ledger_writes: decisions::Writes::default(),
         })
     }
+
+    fn zone_of(&self, tenant: &TenantId) -> Result<&Zone, Refusal> {
+        self.context.world.zone_of(tenant).ok_or_else(no_tenant)
+    }
+}
+
+fn no_tenant() -> Refusal {
+    Refusal::new(ErrorCode::NotFound, "no such tenant")
 }
 
 const JOBS: &[Job] = &[

@@ -18,8 +18,9 @@ use super::grace::Grace;
 use super::ledger::{self, Milestone};
 use super::records::{Listed, Record, Records, Step};
 use super::scheduled::Scheduled;
-use super::{READS_MAX, gate, job, no_tenant, operator, zone_of};
+use super::{READS_MAX, gate, job, operator};
 use crate::erasure_queue::{Counts, ErasureId, Job, Queue, Request, not_found};
+use crate::no_tenant;
 use crate::{Shared, unknown_users};
 
 /// Set by an edge on the calls of an erased user. In a reply, it makes the edge reload the
@@ -253,7 +254,7 @@ impl Api<'_> {
         let record = job::announce(shared, tenant, &job).await?;
         // One ledger suffices here, because the job retries the others.
         if let Err(failed) = ledger::write(shared, tenant, &job.request, Milestone::Requested).await
-            && failed.regions.len() == zone_of(shared, tenant)?.regions.len()
+            && failed.regions.len() == shared.zone_of(tenant)?.regions.len()
         {
             return Err(failed.into());
         }
@@ -335,7 +336,7 @@ impl Api<'_> {
     }
 
     async fn view(&self, id: &ErasureId, record: Record) -> Result<Erasure, Refusal> {
-        let (context, zone) = (&self.shared.context, zone_of(self.shared, self.tenant)?);
+        let (context, zone) = (&self.shared.context, self.shared.zone_of(self.tenant)?);
         let kept =
             super::kept(self.shared, self.tenant, id, &record, self.sees_confidential).await?;
         let state = match (record.hidden_ms, record.purged_ms) {

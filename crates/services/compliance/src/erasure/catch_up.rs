@@ -12,11 +12,11 @@ use wire::command::Refusal;
 use wire::service::LateJoin;
 
 use super::ledger::{self, Listing, Milestone};
-use super::no_tenant;
 use super::records::{INDEX, Listed, Record, Records};
 use crate::Shared;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{BUCKET_PREFIX, ErasureId, Job, Queue, Request, Stage};
+use crate::no_tenant;
 
 /// Timeout for finding the missed erasures. A region that is cut off must still start.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);

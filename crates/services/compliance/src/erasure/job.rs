@@ -25,8 +25,8 @@ use wire::{ConversationId, Subject, TenantId, UserId};
 
 use super::ledger::{self, Milestone};
 use super::records::{Record, Records, Step};
+use super::tenant;
 use super::walk::{CONVERSATIONS_AT_ONCE, Walk};
-use super::{tenant, zone_of};
 use crate::barrier::{self, Blocked};
 use crate::erasure_queue::{Counts, ErasureId, Job, Progress, Queue, Request, Stage};
 use crate::{Shared, audit, holds, takeout};
@@ -263,7 +263,7 @@ impl Run<'_> {
     }
 
     async fn settle(&self) -> Result<(), Blocked> {
-        let zone = zone_of(self.shared, self.tenant)?.id;
+        let zone = self.shared.zone_of(self.tenant)?.id;
         let wait = barrier::settled(&self.shared.context, zone).map(Ok).boxed();
         self.shared.erasures.barriers.get_since(zone, Instant::now(), wait).await?
     }

@@ -9,10 +9,10 @@ use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId};
 
+use super::READS_MAX;
 use super::grace::Grace;
 use super::records::{Records, Step};
 use super::scheduled::Scheduled;
-use super::{READS_MAX, zone_of};
 use crate::erasure_queue::ErasureId;
 use crate::{Shared, restores};
 
@@ -47,7 +47,7 @@ pub(super) fn plan(shared: &Shared, call: &Call) -> Result<Reply, Refusal> {
     let Selection { tenant, since, .. } = call.parameters()?;
     let mut zones = Vec::new();
     for tenant in tenants(shared, tenant) {
-        zones.push(zone_of(shared, &tenant)?.name.clone());
+        zones.push(shared.zone_of(&tenant)?.name.clone());
     }
     zones.sort_unstable();
     zones.dedup();
@@ -59,10 +59,10 @@ pub(super) fn plan(shared: &Shared, call: &Call) -> Result<Reply, Refusal> {
 pub(super) async fn cancel(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     let Selection { tenant, id, since } = call.parameters()?;
     let since_ms = since.map(|text| parse_time(&text, unix_ms())).transpose()?;
-    let zone = zone_of(shared, &call.head.tenant)?.id;
+    let zone = shared.zone_of(&call.head.tenant)?.id;
     let mut report = Report::default();
     for tenant in tenants(shared, tenant) {
-        if zone_of(shared, &tenant)?.id != zone {
+        if shared.zone_of(&tenant)?.id != zone {
             continue;
         }
         restores::replayed(shared, &tenant).await?;

@@ -16,10 +16,11 @@ use super::gate::StoreState;
 use super::ledger::{self, Listing, Milestone};
 use super::records::{Record, Records};
 use super::scheduled::Pending;
-use super::{catch_up, gate, no_tenant};
+use super::{catch_up, gate};
 use crate::barrier::Blocked;
 use crate::erasure_queue::{ErasureId, Job, Queue, table_name};
 use crate::jobs::retry;
+use crate::no_tenant;
 use crate::{Shared, decisions, restores};
 
 const JOB_NAME: &str = "erasure-ledger";

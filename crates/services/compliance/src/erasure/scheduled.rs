@@ -7,10 +7,10 @@ use service::erasure_grace::TABLE;
 use wire::command::{Answer, Query, Refusal};
 use wire::{ConversationId, Subject, TenantId, UserId};
 
-use super::no_tenant;
 use crate::Shared;
 use crate::barrier::Blocked;
 use crate::erasure_queue::{Buckets, ErasureId, Request};
+use crate::no_tenant;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Scheduled {

@@ -24,11 +24,11 @@ use wire::command::Refusal;
 use wire::service::{REPORT_APP_ACCESSES, WRITTEN_LISTS};
 use wire::{Era, Part, TenantId, ZoneId};
 
-use super::no_tenant;
 use super::records::{INDEX, Listed, Step};
 use super::scheduled::{Pending, Scheduled};
 use crate::barrier::Blocked;
 use crate::erasure_queue::ErasureId;
+use crate::no_tenant;
 use crate::restores;
 
 /// After this time, the region's own replica is read instead.

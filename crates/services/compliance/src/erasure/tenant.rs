@@ -13,10 +13,10 @@ use wire::change::Event;
 use wire::command::{Refusal, ScrubTarget};
 use wire::{ConversationId, ConversationKind, ErrorCode, TenantId};
 
+use super::READS_MAX;
 use super::records::Records;
 use super::scheduled::Scheduled;
 use super::walk::{CONVERSATIONS_AT_ONCE, Walk};
-use super::{READS_MAX, zone_of};
 use crate::barrier::{self, Blocked};
 use crate::erasure_queue::{Counts, ErasureId, Queue};
 use crate::{Shared, audit, zone_scan};
@@ -105,7 +105,7 @@ pub(crate) async fn sweep_again(shared: &Shared, tenant: &TenantId) -> Result<()
     let Some(hidden_ms) = record.hidden_ms else { return Ok(()) };
     if record.purged_ms.is_none() {
         clear(Walk { shared, tenant }, hidden_ms, &mut BTreeSet::new()).await?;
-    } else if shared.context.regions_away(zone_of(shared, tenant)?.id).is_empty() {
+    } else if shared.context.regions_away(shared.zone_of(tenant)?.id).is_empty() {
         // An older copy of a region brings back objects, and withdraws the permission.
         shared.context.forget_tenant(tenant).await?;
         allow_removal(shared, tenant).await?;
@@ -128,7 +128,7 @@ async fn empty(walk: Walk<'_>, id: ConversationId) -> Result<ConversationId, Blo
 /// Lists the conversations to erase, including all whose creation was acknowledged before the call.
 #[boxed_async]
 async fn find(walk: Walk<'_>, done_ms: u64) -> Result<Vec<ConversationId>, Blocked> {
-    let (context, zone) = (&walk.shared.context, zone_of(walk.shared, walk.tenant)?.id);
+    let (context, zone) = (&walk.shared.context, walk.shared.zone_of(walk.tenant)?.id);
     barrier::settled(context, zone).await?;
     let mut selections = zone_scan::conversations(context, zone)
         .map(move |id| select(walk, id, done_ms))

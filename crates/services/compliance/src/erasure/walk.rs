@@ -109,7 +109,7 @@ impl Walk<'_> {
 
     async fn directory_parts(self, user: &UserId) -> Result<Vec<ConversationId>, Refusal> {
         let (context, key) = (&self.shared.context, user.as_str());
-        let root = context.world.directory_id(self.tenant, user).ok_or_else(super::no_tenant)?;
+        let root = context.world.directory_id(self.tenant, user).ok_or_else(crate::no_tenant)?;
         // A directory has no table entries, so this lookup ends at a leaf. Unlike a search, it is
         // never stale.
         let (_, leaf) =

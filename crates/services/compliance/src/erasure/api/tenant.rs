@@ -11,8 +11,8 @@ use wire::{ErrorCode, TenantId, UserId};
 
 use super::{Api, Erasure, ErasureState};
 use crate::erasure::grace::Grace;
-use crate::erasure::{no_tenant, zone_of};
 use crate::erasure_queue::{ErasureId, Job};
+use crate::no_tenant;
 use crate::signing::{self, AttestationKeys};
 use crate::{Shared, holds, restores};
 
@@ -83,6 +83,6 @@ pub(super) async fn status(shared: &Shared, call: Call) -> Result<Reply, Refusal
 /// An operator's call is routed by any tenant of the zone, so a parameter names the intended one.
 fn selection(shared: &Shared, call: &Call) -> Result<Selection, Refusal> {
     let selection: Selection = call.parameters()?;
-    let is_local = zone_of(shared, &selection.tenant)?.id == zone_of(shared, &call.head.tenant)?.id;
+    let is_local = shared.zone_of(&selection.tenant)?.id == shared.zone_of(&call.head.tenant)?.id;
     is_local.then_some(selection).ok_or_else(no_tenant)
 }

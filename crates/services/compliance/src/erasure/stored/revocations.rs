@@ -48,7 +48,7 @@ impl StoredLists {
     }
 
     async fn revoke(&self, tenant: &TenantId, request: Request) -> Result<(), Refusal> {
-        let Request { user, device, before_ms, admin, is_remote_removal } = request;
+        let Request { user, device, before_ms, admin, is_remote_removal, postdated } = request;
         let context = &self.0;
         if before_ms > unix_ms() + AHEAD_MS_MAX {
             return Err(Refusal::new(ErrorCode::Internal, "the clock of the edge is wrong"));
@@ -56,6 +56,7 @@ impl StoredLists {
         let subject = Subject::of(tenant, &user);
         let mut revocation = TokenRevocation::new(subject, device.as_ref(), before_ms);
         revocation.is_remote_removal = is_remote_removal;
+        revocation.postdated = postdated;
         let store = async {
             // An outage of the ledger must not delay the effect.
             let decision = Decision::TokenRevocation(revocation.clone());

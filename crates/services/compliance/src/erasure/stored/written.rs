@@ -6,7 +6,8 @@ use wire::ErrorCode;
 use wire::command::Refusal;
 use wire::service::{PolledList, WrittenLists};
 
-use crate::erasure::{no_tenant, records};
+use crate::erasure::records;
+use crate::no_tenant;
 use crate::restores;
 
 /// A list changes only after a write to one of these tables, or to another of the same family.
