@@ -1,10 +1,11 @@
 //! A randomised operator. Each seed is a sequence of backups, restores, edits of the world, damaged
-//! and replaced folders, cold history, holds, retention, erasures, purges and region kills. After
-//! every step, the mesh is compared with a model of what must exist and what must be gone.
+//! and replaced folders, cold history, holds, retention, erasures, purges, region kills, jumps of
+//! the clock and full disks. After every step, the mesh is compared with a model of what must exist and what must be gone.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
 
+use hearth_stories::disk::SmallDisk;
 use hearth_stories::erasure::{request, until_state};
 use hearth_stories::mesh::{assert_fails, small_world, with_cold_history};
 use hearth_stories::user::text;
@@ -23,6 +24,7 @@ const REPLACEABLE: [&str; 2] = ["us-east", "ap-south"];
 const CONTROL: &str = "zq-control";
 /// The text of the messages that fill a bucket.
 const FILLER: &str = "filler";
+const DISK_MIB: usize = 1_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -40,10 +42,12 @@ enum Step {
     Erase,
     Purge,
     KillRegion,
+    JumpClock,
+    FillDisk,
 }
 
 /// A seed shuffles these steps.
-const STEPS: [Step; 18] = [
+const STEPS: [Step; 20] = [
     Step::Archive,
     Step::Delete,
     Step::Delete,
@@ -62,6 +66,8 @@ const STEPS: [Step; 18] = [
     Step::Erase,
     Step::Purge,
     Step::KillRegion,
+    Step::JumpClock,
+    Step::FillDisk,
 ];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,6 +98,8 @@ struct Model {
 struct Operator {
     rng: SmallRng,
     mesh: Mesh,
+    /// Holds the mesh's directory.
+    disk: (SmallDisk, TempDir),
     /// Holds the backups, and early copies of the regions' folders.
     shelf: TempDir,
     /// Each user's group and direct conversation with the officer.
@@ -100,15 +108,15 @@ struct Operator {
 }
 
 impl Operator {
-    async fn new(seed: u64) -> Self {
+    async fn new(seed: u64, disk: (SmallDisk, TempDir)) -> Self {
         let keys = "[[tenant]]\nretention_grace_s = 0\nsweep_s = 1\n";
+        let world = with_cold_history(&small_world()).replacen("[[tenant]]\n", keys, 1);
+        let dir = tempfile::tempdir_in(disk.1.path()).unwrap();
+        fs::write(dir.path().join("world.toml"), world).unwrap();
         let mut operator = Self {
             rng: SmallRng::seed_from_u64(seed),
-            mesh: Mesh::in_world(&with_cold_history(&small_world()).replacen(
-                "[[tenant]]\n",
-                keys,
-                1,
-            )),
+            mesh: Mesh::up_on(dir),
+            disk,
             shelf: tempfile::tempdir().unwrap(),
             conversations: BTreeMap::new(),
             model: Model::default(),
@@ -177,7 +185,10 @@ impl Operator {
                 self.damage(region, |folder| flip_bit(folder, &mut rng)).await;
             }
             Step::Archive => self.archive(user).await,
-            Step::Delete => self.delete_oldest(user).await,
+            Step::Delete => {
+                self.delete_oldest(user).await;
+                self.back_up();
+            }
             Step::Hold => self.hold(user).await,
             Step::Expire => {
                 let group = &self.conversations[user][0];
@@ -199,6 +210,14 @@ impl Operator {
                 self.send().await;
                 self.mesh.run_ok(&["region", "restore", region]);
             }
+            Step::JumpClock => {
+                let offset = ["+1d", "+365d", "-1d"].choose(&mut self.rng).unwrap();
+                self.mesh.restart_with_clock(offset);
+                self.send().await;
+                self.back_up();
+                self.mesh.restart_with_clock("+0");
+            }
+            Step::FillDisk => self.delete_on_full_disk(user).await,
         }
     }
 
@@ -225,6 +244,16 @@ impl Operator {
                 self.model.deleted.insert(message);
             }
         }
+    }
+
+    async fn delete_on_full_disk(&mut self, user: &'static str) {
+        // The store's reserve is a twentieth of the disk.
+        self.disk.0.fill(DISK_MIB / 25);
+        let status = || self.mesh.run_ok(&["region", "status", "--json"]);
+        let is_full = || async { status().contains(r#""state":"full""#).then_some(()) };
+        eventually("a full disk", is_full).await;
+        self.delete_oldest(user).await;
+        fs::remove_file(self.disk.0.filler_file()).unwrap();
         self.back_up();
     }
 
@@ -376,7 +405,8 @@ async fn random_operations_keep_what_must_exist_and_remove_what_must_be_gone() {
     let count = std::env::var("HEARTH_OPERATOR_SEEDS").map_or(5, |it| it.parse().unwrap());
     for seed in (hearth_stories::seed()..).take(count) {
         println!("HEARTH_SEED={seed}");
-        let (mut operator, mut steps) = (Box::pin(Operator::new(seed)).await, STEPS);
+        let Some(disk) = SmallDisk::mount(DISK_MIB) else { return };
+        let (mut operator, mut steps) = (Box::pin(Operator::new(seed, disk)).await, STEPS);
         steps.shuffle(&mut operator.rng);
         for step in steps {
             Box::pin(operator.perform(step)).await;
