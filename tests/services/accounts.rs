@@ -322,8 +322,8 @@ async fn invitations_pause_with_a_sign_out(here: &Visitor, root: &Login) {
     let laptop = here.join(root, "gus").await;
     assert_eq!(root.set_roles(&laptop, &["tenant_admin"]).await, 200);
     let revoked = laptop.invite().await;
-    let listed = root.user.get("/v1/invitations").await;
-    let id = text(&listed["invitations"][0]["invitation_id"]);
+    let listed = root.user.list("/v1/invitations?limit=9", "invitations").await;
+    let id = text(&listed.iter().find(|it| it["paused"] == false).unwrap()["invitation_id"]);
     root.user.delete(&format!("/v1/invitations/{id}")).await;
     assert_eq!(here.register(&revoked, "gus").await, 403);
     let kiosk = here.log_in("gus", "kiosk").await;
