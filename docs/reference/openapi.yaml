@@ -1775,6 +1775,21 @@ paths:
         "204":
           description: Its URL works again.
         default: { $ref: "#/components/responses/Problem" }
+  /v1/paused-hooks:
+    get:
+      operationId: listPausedHooks
+      tags: [hooks]
+      summary: List the tenant's paused incoming webhooks
+      description: Requires the `tenant_admin` role, which can also resume or delete them.
+      parameters:
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "200":
+          description: The webhooks, without their URLs.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/HookList" }
+        default: { $ref: "#/components/responses/Problem" }
   /v1/hooks/{secret}:
     post:
       operationId: postToHook
@@ -3926,9 +3941,10 @@ components:
     Hook:
       type: "object"
       description: "An incoming webhook."
-      required: ["hook_id", "user_id", "name", "created_by", "created_ms", "paused"]
+      required: ["hook_id", "conversation_id", "user_id", "name", "created_by", "created_ms", "paused"]
       additionalProperties: true
       properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId"}
         created_by: {"type": "string"}
         created_ms: {"type": "integer", "description": "When the webhook was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         hook_id: {"type": "string"}
@@ -3937,16 +3953,16 @@ components:
         url: {"type": "string", "description": "The secret URL. Returned only on creation."}
         user_id: {"type": "string", "description": "The `sender` of the webhook's messages."}
       examples:
-        - {"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "paused": false, "user_id": "hook:fe71e094a1c22f66"}
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66525ddd85", "name": "CI", "paused": false, "user_id": "hook:fe71e094a1c22f66525ddd85"}
     HookList:
       type: "object"
-      description: "Response to `GET /v1/conversations/{id}/hooks`."
+      description: "A list of incoming webhooks."
       required: ["hooks"]
       additionalProperties: true
       properties:
         hooks: {"type": "array", "items": {"$ref": "#/components/schemas/Hook"}}
       examples:
-        - {"hooks": [{"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "paused": false, "user_id": "hook:fe71e094a1c22f66"}]}
+        - {"hooks": [{"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66525ddd85", "name": "CI", "paused": false, "user_id": "hook:fe71e094a1c22f66525ddd85"}]}
     Identities:
       type: "object"
       description: "Response to `POST /v1/identities/query`."
@@ -4010,6 +4026,7 @@ components:
         last: {"$ref": "#/components/schemas/LastEntry", "description": "The latest message. Absent if the conversation has no messages."}
         last_ts_ms: {"type": "integer", "description": "Time of the last activity in Unix milliseconds: the latest message, or when the user joined if that is later.", "format": "int64", "minimum": 0}
         mentions: {"type": "integer", "description": "Number of unread messages that mention the user, capped at 50.", "format": "int64", "minimum": 0}
+        message_ver: {"type": "integer", "description": "In an encrypted conversation, the `ver` of the last message, edit or deletion, if it is known.", "format": "int64", "minimum": 0}
         meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
         name: {"type": ["string", "null"], "description": "The name of the group, if the conversation is one."}
         read_seq: {"type": "integer", "description": "The highest `seq` that the user has read.", "format": "int64", "minimum": 0}
@@ -4497,6 +4514,7 @@ components:
         head_seq: {"type": "integer", "description": "The `seq` of the latest message as of `ver`.", "format": "int64", "minimum": 0}
         mls_epoch: {"type": "integer", "description": "The current MLS epoch. In epoch 0, any member may create the group.", "format": "int64", "minimum": 0}
         needs_commit: {"type": "boolean", "description": "Whether a failover or restore may have undone the removal of a device. A member must check the leaves and make a commit."}
+        needs_reset: {"type": "boolean", "description": "Whether the server was restored since the last commit. A member should reset the group, because an offline device may be in an epoch that no longer exists."}
         proposals: {"type": "array", "description": "The pending proposals.", "items": {"$ref": "#/components/schemas/MlsProposalPayload"}}
         ver: {"type": "integer", "description": "The `ver` of the latest change that the response reflects.", "format": "int64", "minimum": 0}
         welcome: {"type": "string", "description": "The Welcome that added the caller's device, until that device makes a commit.", "contentEncoding": "base64"}

@@ -156,9 +156,9 @@ HelloLimits:
 HistoryResponse:
   - {messages: [], head_seq: 0, first_seq: 1, ver: 1, has_more: false}
 Hook:
-  - {hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123, paused: false}
+  - {hook_id: fe71e094a1c22f66525ddd85, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, user_id: 'hook:fe71e094a1c22f66525ddd85', name: CI, created_by: alice, created_ms: 1767225600123, paused: false}
 HookList:
-  - {hooks: [{hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123, paused: false}]}
+  - {hooks: [{hook_id: fe71e094a1c22f66525ddd85, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, user_id: 'hook:fe71e094a1c22f66525ddd85', name: CI, created_by: alice, created_ms: 1767225600123, paused: false}]}
 Identities:
   - {identities: [{user_id: bob, identity_key: 11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=, former_keys: [], deleted_devices: [tablet]}]}
 IdentityDevice:

@@ -38,6 +38,7 @@ async fn devices_withstand_attacks_and_report_unreadable_messages() {
     let mesh = Mesh::for_load("one-region");
     let busy = async {
         devices::a_stolen_token_reads_no_backup_history_or_new_message(&mesh).boxed().await;
+        devices::a_backup_that_a_thief_deletes_is_reported_and_repaired(&mesh).boxed().await;
         devices::a_deleted_device_cannot_join_again(&mesh).boxed().await;
         devices::a_changed_identity_is_noticed_in_a_new_conversation(&mesh).boxed().await;
         devices::a_restored_key_directory_reuses_no_key(&mesh).boxed().await;
@@ -138,7 +139,7 @@ async fn a_new_device_joins_alone_and_receives_the_history(mesh: &Mesh) {
         ErrorCode::NotFound
     );
     dan.approve(&laptop).await;
-    let dan = dan.close().await;
+    dan.close().await;
     pending.await.unwrap();
     let eve = eve.connect().await;
     assert_eq!([laptop.read(id).await, eve.read(id).await], [["old", "new"]; 2]);
@@ -153,11 +154,9 @@ async fn a_new_device_joins_alone_and_receives_the_history(mesh: &Mesh) {
         tablet.device().restore(&"A".repeat(32)).await.unwrap_err().code(),
         ErrorCode::NotFound
     );
-    assert_eq!(tablet.device().restore(&code.to_lowercase()).await.unwrap(), 1);
-    assert_eq!(tablet.read(id).await, ["old", NOT_FOR_DEVICE]);
-    tablet.expect(Event::Imported { messages: 1 }).await;
-    assert_eq!(dan.connect().await.device().transfer_history().await.unwrap(), 2);
-    tablet.expect(Event::Imported { messages: 1 }).await;
+    laptop.device().sync_backup().await.unwrap();
+    assert_eq!(tablet.device().restore(&code.to_lowercase()).await.unwrap(), 2);
+    tablet.expect(Event::Imported { messages: 2 }).await;
     assert_eq!(tablet.read(id).await, ["old", "new"]);
 
     eve.http().report(id, 1, "abuse", None).await.unwrap();

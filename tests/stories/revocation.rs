@@ -42,9 +42,10 @@ async fn until_rejected_everywhere(mesh: &Mesh, user: &User) {
 #[tokio::test(flavor = "multi_thread")]
 async fn revoked_tokens_fail_on_every_transport_and_after_a_restart() {
     let mut mesh = Mesh::in_world(&small_world());
-    let (phone, bob, (), ()) = tokio::join!(
+    let (phone, bob, postdated, (), ()) = tokio::join!(
         Box::pin(a_removed_device_loses_its_tokens(&mesh)),
         Box::pin(a_tenant_admin_signs_a_user_out(&mesh)),
+        Box::pin(a_sign_out_holds_although_the_issuers_clock_is_ahead(&mesh)),
         Box::pin(a_sign_out_separates_the_tokens_of_one_second(&mesh)),
         Box::pin(a_slow_body_does_not_outlast_its_token(&mesh)),
     );
@@ -52,7 +53,7 @@ async fn revoked_tokens_fail_on_every_transport_and_after_a_restart() {
     mesh.start();
     mesh.run_ok(&["region", "kill", &mesh.regions()[0]]);
     let region = &mesh.regions()[2];
-    for user in [phone, bob] {
+    for user in [phone, bob].into_iter().chain(postdated) {
         assert_eq!(code(&user.in_region(&mesh, region)).await, "unauthenticated");
     }
     assert_eq!(code(&on_device(&mesh, "ann", "phone-1")).await, "ok");
@@ -171,4 +172,24 @@ async fn a_sign_out_separates_the_tokens_of_one_second(mesh: &Mesh) {
     assert_eq!(code(&signed_now(mesh, "cid", 0, 600)).await, "ok");
     assert_eq!(code(&before).await, "unauthenticated");
     assert_eq!(code(&postdated).await, "unauthenticated");
+}
+
+/// Returns the revoked tokens: one that only a single edge had seen, and one that none had.
+async fn a_sign_out_holds_although_the_issuers_clock_is_ahead(mesh: &Mesh) -> [User; 2] {
+    let regions = mesh.regions();
+    let [seen, unseen] = ["gil", "hal"].map(|name| signed_now(mesh, name, 30_000, 600));
+    assert_eq!(code(&seen.in_region(mesh, &regions[1])).await, "ok");
+    for name in ["gil", "hal"] {
+        let user = signed_now(mesh, name, 0, 600);
+        user.request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
+    }
+    let fresh = signed_now(mesh, "gil", 30_000, 600);
+    for region in &regions {
+        for (user, expected) in
+            [(&fresh, "ok"), (&seen, "unauthenticated"), (&unseen, "unauthenticated")]
+        {
+            assert_eq!(code(&user.in_region(mesh, region)).await, expected, "{region}");
+        }
+    }
+    [seen, unseen]
 }

@@ -129,5 +129,6 @@ fn entry(item: InboxItem) -> InboxEntry {
         external_id,
         meta: Meta::of_group(&app_settings),
         frozen,
+        message_ver: Some(item.preview_ver).filter(|ver| *ver > 0 && conversation.is_encrypted()),
     }
 }

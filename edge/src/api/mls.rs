@@ -17,7 +17,7 @@ use wire::client::mls::{
     PostUnprocessable, PostUnreadable, ProposalKind, SealedCommitResponse,
 };
 use wire::command::{Actor, Answer, MlsCommand, Query, Refusal, UserCommand};
-use wire::{ClientMsgId, ConversationId, DeviceId, Epoch, ErrorCode};
+use wire::{ClientMsgId, ConversationId, DeviceId, Epoch, Era, ErrorCode};
 
 use super::key_packages::{check_leaf, device_keys, submit};
 use super::messages::PAGE_BYTES;
@@ -136,6 +136,8 @@ pub(crate) async fn group(
             .map(|kind| MlsProposalPayload::new(head, &group, kind, device))
     });
     let suggested_id = || format!("{id}.{}", group.generation).into();
+    let restore = shared.env.restore_of(&actor.tenant).unwrap_or_default();
+    let era = restore.era.max(Era::of(head.1));
     let response = MlsGroupResponse {
         mls_epoch: group.epoch,
         generation: group.generation,
@@ -143,6 +145,7 @@ pub(crate) async fn group(
         ver: head.0,
         head_seq,
         needs_commit: group.needs_commit,
+        needs_reset: group.committed_in.first().is_some_and(|epoch| Era::of(*epoch) < era),
         group_info: group_info.map(Base64),
         welcome,
         welcome_ver,

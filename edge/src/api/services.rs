@@ -63,6 +63,7 @@ fn hooks() -> Routes {
         .route("/v1/conversations/{id}/hooks", post(to("create_hook")).get(to("hooks")))
         .route("/v1/conversations/{id}/hooks/{hook_id}", delete(to("delete_hook")))
         .route("/v1/conversations/{id}/hooks/{hook_id}/resume", post(to("resume_hook")))
+        .route("/v1/paused-hooks", get(to("paused_hooks")))
         .route("/v1/hooks/{secret}", post(to("post").without_token().sending()))
         .route("/v1/hooks/{secret}/{*format}", post(to("post").without_token().sending()))
         .route("/v1/subscriptions", post(to("subscribe").granting()).get(to("subscriptions")))

@@ -12,16 +12,21 @@ use auth::Claims;
 use futures_util::{StreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use shard_client::calls;
+use tasks::clock::unix_ms;
 use tokio::time::{Instant, sleep, timeout};
 use wire::client::accounts::TOKEN_TTL_S;
 use wire::command::Refusal;
-use wire::revocation::{Cause, PARTITION_OPERATION, Partition, VERSIONS_OPERATION, Versions};
+use wire::revocation::{
+    ADD_OPERATION, Cause, PARTITION_OPERATION, Partition, Request, TokenRevocation,
+    VERSIONS_OPERATION, Versions,
+};
 use wire::service::{CallHead, PolledList, STORED_LISTS};
-use wire::{ErrorCode, TenantId};
+use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use self::schedule::Schedule;
 use super::Auth;
-use super::revocations::TenantRevocations;
+use super::revocations::{Dating, TenantRevocations};
+use crate::problem::internal;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval while requests are waiting for the list.
@@ -37,6 +42,68 @@ const CONCURRENT_READS: usize = 64;
 const REPLY_BYTES_MAX: usize = 65 * 1024 * 1024;
 
 impl Auth {
+    /// Replaces the date of a postdated token with one by Hearth's clock. It needs no request, unless
+    /// the token is first presented shortly after a revocation.
+    ///
+    /// # Errors
+    /// Fails if such a token cannot be published.
+    pub(crate) async fn correct_date(self: &Arc<Self>, claims: &mut Claims) -> Result<(), Refusal> {
+        let Claims { tenant, user, issued, .. } = &*claims;
+        let mut dating = self.revocations.date_of(claims, unix_ms());
+        if matches!(dating, Dating::Suspect(_)) {
+            // Another edge may just have published how far the issuer's clock is ahead.
+            Box::pin(self.refresh_revocations(tenant)).await;
+            dating = self.revocations.date_of(claims, unix_ms());
+        }
+        let (Dating::Known(date_ms) | Dating::Suspect(date_ms)) = dating;
+        if matches!(dating, Dating::Suspect(_)) {
+            Box::pin(self.publish_postdated(tenant, user, vec![(issued.user_ms, date_ms)])).await?;
+        }
+        if date_ms != claims.issued.user_ms {
+            claims.issued.user_ms = date_ms;
+            if claims.device.is_some() {
+                claims.issued.device_ms = date_ms;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes every edge date these tokens alike, also after their `iat` has passed.
+    pub(crate) async fn publish_postdated(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        postdated: Vec<(u64, u64)>,
+    ) -> Result<(), Refusal> {
+        let mut revocation = TokenRevocation::new(Subject::of(tenant, user), None, 0);
+        revocation.postdated.clone_from(&postdated);
+        let request = Request {
+            user: user.clone(),
+            device: None,
+            before_ms: 0,
+            admin: None,
+            is_remote_removal: false,
+            postdated,
+        };
+        self.store_revocation(tenant, &request).await?;
+        self.revocations.insert(tenant, revocation.into());
+        Ok(())
+    }
+
+    /// Stores a revocation in the tenant's zone. Retrying is safe.
+    pub(crate) async fn store_revocation(
+        &self,
+        tenant: &TenantId,
+        request: &Request,
+    ) -> Result<(), Refusal> {
+        if self.env.lacks_stored_lists(tenant) {
+            return Ok(());
+        }
+        let body = calls::body(serde_json::to_vec(request).map_err(|_| internal())?);
+        let head = CallHead::new(STORED_LISTS, ADD_OPERATION, tenant.clone());
+        Box::pin(calls::call(&self.env.world, &self.env.mesh, head, body)).await.map(drop)
+    }
+
     /// Checks a token against the revocations that this edge knows.
     ///
     /// # Errors

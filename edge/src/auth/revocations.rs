@@ -2,7 +2,6 @@
 //! are dated in the future.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher as _, RandomState};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -11,21 +10,22 @@ use auth::{Claims, TokenKind};
 use lru::LruCache;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, watch};
-use wire::revocation::Cutoffs;
+use wire::revocation::{Cutoffs, Postdated, add_postdated};
 use wire::{Subject, TenantId, UserId};
 
 use super::erased::ErasedUsers;
 
-const POSTDATED_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");
+const POSTDATED_USERS_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");
+/// A token may be this much further ahead than the user's earlier ones, and still count as new.
+const LEAD_TOLERANCE_MS: u64 = 5_000;
 
 pub(crate) struct Revocations {
     /// Each entry has a task that polls it.
     pub(super) tenants: RwLock<HashMap<TenantId, Arc<TenantRevocations>>>,
     /// Notified when a poll has raised a cutoff. It has one listener.
     pub(crate) raised: Notify,
-    /// When each token was first presented, if that was before its `iat`.
-    postdated: Mutex<LruCache<u64, u64>>,
-    hasher: RandomState,
+    /// The postdated tokens that this edge has seen. It publishes those that a revocation concerns.
+    postdated: Mutex<LruCache<Subject, Postdated>>,
 }
 
 #[derive(Default)]
@@ -40,8 +40,7 @@ impl Revocations {
         Self {
             tenants: RwLock::default(),
             raised: Notify::new(),
-            postdated: Mutex::new(LruCache::sparse(POSTDATED_MAX)),
-            hasher: RandomState::new(),
+            postdated: Mutex::new(LruCache::sparse(POSTDATED_USERS_MAX)),
         }
     }
 
@@ -87,30 +86,60 @@ impl Revocations {
         }
     }
 
-    /// Dates a token no later than its first use at this edge. Otherwise, a token from a provider
-    /// whose clock is fast could outlive a later revocation.
-    pub(crate) fn correct_date(&self, claims: &mut Claims, now_ms: u64) {
-        // The date of an account's token identifies its login.
-        if claims.roles_ms.is_some() {
-            return;
-        }
-        let Claims { tenant, user, device, exp_ms, issued, kind, .. } = claims;
-        let mut postdated = self.postdated.lock();
-        let is_postdated = issued.user_ms > now_ms;
-        if *kind == TokenKind::Stream || (!is_postdated && postdated.is_empty()) {
-            return;
-        }
-        let key = self.hasher.hash_one((&*tenant, &*user, &*device, *exp_ms, issued.user_ms));
-        if is_postdated {
-            postdated.get_or_insert(key, || now_ms);
-        }
-        if let Some(&seen_ms) = postdated.get(&key) {
-            issued.user_ms = seen_ms;
-            if device.is_some() {
-                issued.device_ms = seen_ms;
-            }
-        }
+    /// Returns the tokens of a user that this edge has seen, and whose `iat` is not before `from_ms`.
+    pub(crate) fn postdated_from(&self, subject: &Subject, from_ms: u64) -> Vec<(u64, u64)> {
+        let all = self.postdated.lock().peek(subject).cloned().unwrap_or_default();
+        all.into_iter().filter(|(iat_ms, _)| *iat_ms >= from_ms).collect()
     }
+
+    /// Returns the date of a token by Hearth's clock. That is no later than its first use, or a token
+    /// from an issuer whose clock is ahead could outlive a later revocation.
+    pub(crate) fn date_of(&self, claims: &Claims, now_ms: u64) -> Dating {
+        let Claims { tenant, user, device, issued, .. } = claims;
+        let iat_ms = issued.user_ms;
+        // The date of an account's token identifies its login.
+        if claims.roles_ms.is_some() || claims.kind == TokenKind::Stream {
+            return Dating::Known(iat_ms);
+        }
+        let cutoffs = self.of(tenant, user);
+        let published = cutoffs.as_ref().and_then(|it| it.postdated.get(&iat_ms)).copied();
+        let mut postdated = self.postdated.lock();
+        if iat_ms <= now_ms && postdated.is_empty() {
+            return Dating::Known(published.unwrap_or(iat_ms));
+        }
+        let subject = Subject::of(tenant, user);
+        let seen = postdated.get(&subject).and_then(|it| it.get(&iat_ms)).copied();
+        if let Some(date_ms) = seen.into_iter().chain(published).min() {
+            return Dating::Known(date_ms);
+        }
+        if iat_ms <= now_ms {
+            return Dating::Known(iat_ms);
+        }
+        let mut date_ms = now_ms;
+        let earliest_ms = iat_ms.saturating_sub(auth::SKEW_S * 1_000);
+        if let Some(cutoffs) = cutoffs
+            && let cutoff_ms = cutoffs.valid_from_ms(device.as_ref())
+            && earliest_ms < cutoff_ms
+        {
+            // The tokens that the cutoff has overtaken show how far the issuer's clock is ahead.
+            let leads =
+                cutoffs.postdated.range(cutoff_ms..).map(|(iat, date)| iat.saturating_sub(*date));
+            let lead_ms = leads.max().unwrap_or(0);
+            if iat_ms > now_ms + lead_ms + LEAD_TOLERANCE_MS {
+                return Dating::Suspect(earliest_ms);
+            }
+            date_ms = date_ms.min(iat_ms.saturating_sub(lead_ms));
+        }
+        add_postdated(postdated.get_or_insert_mut(subject, Postdated::new), iat_ms, date_ms);
+        Dating::Known(date_ms)
+    }
+}
+
+/// The date of a token, in Unix milliseconds.
+pub(crate) enum Dating {
+    Known(u64),
+    /// The token is new to Hearth, but may be this old and so precede a recent revocation.
+    Suspect(u64),
 }
 
 impl TenantRevocations {

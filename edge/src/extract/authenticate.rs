@@ -83,7 +83,7 @@ pub(crate) async fn authenticate_token(
         Endpoint::Api => auth::Verifier::verify_identity,
     };
     let mut claims = shared.auth.issuers.verify(token, check).await.map_err(invalid_token)?;
-    shared.auth.revocations.correct_date(&mut claims, unix_ms());
+    shared.auth.correct_date(&mut claims).await?;
     // A revoked token must not use up its user's rate limit.
     shared.auth.check_revocation(&claims)?;
     if let Some(unauthenticated) = unauthenticated {

@@ -374,7 +374,7 @@ async fn renew_token(
     if (&claims.tenant, &claims.user) != (&actor.tenant, &actor.user) || !is_same_device {
         return Err(refused("the token belongs to another user or device".to_owned()));
     }
-    sessions.auth.revocations.correct_date(&mut claims, unix_ms());
+    sessions.auth.correct_date(&mut claims).await?;
     sessions.auth.check_revocation(&claims)?;
     sessions.auth.revocations.update_roles(&mut claims);
     sessions.auth.report_roles(&claims);

@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use region_cache::UserKey;
-use shard_client::calls;
 use tasks::clock::unix_ms;
 use tokio::time::{sleep, timeout};
 use topology::ServeDecision;
 use wire::client::close;
 use wire::command::Refusal;
-use wire::revocation::{ADD_OPERATION, Cause, Request, TokenRevocation};
-use wire::service::{CallHead, STORED_LISTS};
+use wire::revocation::{Cause, Request, TokenRevocation};
 use wire::stream::{NodeRequest, Purpose};
 use wire::{DeviceId, ErrorCode, NodeId, NodeRole, Subject, UserId};
 
@@ -21,7 +19,6 @@ use super::Sessions;
 use crate::client::{DEVICE_REMOVED, Session};
 use crate::outbox::Close;
 use crate::outbox::frame::{self, Echo};
-use crate::problem::internal;
 use crate::region::Region;
 
 const SIGNED_OUT: Close = Close { code: close::SESSION_MOVED, reason: "the user was signed out" };
@@ -57,18 +54,15 @@ pub(crate) async fn revoke(
     let is_remote_removal = removal.as_ref().is_some_and(|it| it.is_remote);
     let device = removal.map(|it| it.device);
     let before_ms = (unix_ms() / 1_000 + 1) * 1_000;
-    if !env.lacks_stored_lists(&tenant) {
-        let request = Request {
-            user: user.clone(),
-            device: device.clone(),
-            before_ms,
-            admin,
-            is_remote_removal,
-        };
-        let body = calls::body(serde_json::to_vec(&request).map_err(|_| internal())?);
-        let head = CallHead::new(STORED_LISTS, ADD_OPERATION, tenant.clone());
-        Box::pin(calls::call(&env.world, &env.mesh, head, body)).await?;
-    }
+    let request = Request {
+        user: user.clone(),
+        device: device.clone(),
+        before_ms,
+        admin,
+        is_remote_removal,
+        postdated: Vec::new(),
+    };
+    sessions.auth.store_revocation(&tenant, &request).await?;
     let notice = NodeRequest::Revoked { rid: 1, tenant, user, device: device.clone(), before_ms };
     let members = env.mesh.membership().borrow().clone();
     let mut notices = Vec::new();
@@ -77,7 +71,7 @@ pub(crate) async fn revoke(
             notices.push(timeout(NOTIFY_TIMEOUT, notify(sessions, node, &notice)));
         }
     }
-    join(apply(sessions, key, device, before_ms), join_all(notices)).await;
+    join(apply(sessions, key, device, before_ms), join_all(notices)).await.0?;
     sleep(Duration::from_millis(before_ms.saturating_sub(unix_ms()))).await;
     Ok(())
 }
@@ -101,8 +95,7 @@ pub(super) async fn serve(
         let message = "only an edge that serves the user may revoke their tokens";
         return Err(Refusal::new(ErrorCode::Forbidden, message));
     }
-    apply(sessions, key, device, before_ms.min(unix_ms() + auth::SKEW_S * 1_000)).await;
-    Ok(())
+    apply(sessions, key, device, before_ms.min(unix_ms() + auth::SKEW_S * 1_000)).await
 }
 
 fn serves(sessions: &Sessions, node: &NodeId, key: &UserKey) -> bool {
@@ -112,9 +105,15 @@ fn serves(sessions: &Sessions, node: &NodeId, key: &UserKey) -> bool {
         && zone.is_some_and(|zone| world.edge_serves(node.region, zone) == ServeDecision::Yes)
 }
 
-async fn apply(sessions: &Sessions, key: &UserKey, device: Option<DeviceId>, before_ms: u64) {
+async fn apply(
+    sessions: &Sessions,
+    key: &UserKey,
+    device: Option<DeviceId>,
+    before_ms: u64,
+) -> Result<(), Refusal> {
     let UserKey { tenant, user } = key;
-    let revocation = TokenRevocation::new(Subject::of(tenant, user), device.as_ref(), before_ms);
+    let subject = Subject::of(tenant, user);
+    let revocation = TokenRevocation::new(subject.clone(), device.as_ref(), before_ms);
     sessions.auth.revocations.insert(tenant, revocation.into());
     for session in sessions.registry.all() {
         if session.actor.user == *user {
@@ -124,6 +123,11 @@ async fn apply(sessions: &Sessions, key: &UserKey, device: Option<DeviceId>, bef
     if let Some(device) = device {
         unlist(sessions.region.clone(), key.clone(), device, before_ms).await;
     }
+    let postdated = sessions.auth.revocations.postdated_from(&subject, before_ms);
+    if postdated.is_empty() {
+        return Ok(());
+    }
+    sessions.auth.publish_postdated(tenant, user, postdated).await
 }
 
 /// Removes a device from the region's list, unless it has a session that began after `ended_ms`.

@@ -11,6 +11,7 @@ export interface Failure {
    * - `cancelled`: the application discarded the entry.
    * - `outbox_full`: nothing was queued.
    * - `rejected`: the server rejected an uploaded file. The message contains the reason.
+   * - `backup_incomplete`: a restore of encrypted history could not read all of the backup.
    * - `session_ended`: the device was removed, its user was suspended, or its session was resumed
    *   elsewhere.
    */
@@ -21,6 +22,7 @@ export interface Failure {
     | "cancelled"
     | "outbox_full"
     | "rejected"
+    | "backup_incomplete"
     | "session_ended";
   /** A human-readable description. The wording may change. */
   message: string;

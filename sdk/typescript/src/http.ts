@@ -61,7 +61,7 @@ export class Http {
   #call<M extends Method>(method: M): Call<M> {
     const call = async (route: string, input: Input = {}) => {
       const id = String(input.path?.id ?? "");
-      const exchange: Exchange = { method: method.toUpperCase(), route, id, body: input.body };
+      const exchange: Exchange = { ...input, method: method.toUpperCase(), route, id };
       checkRequest(exchange);
       exchange.response = await this.unchecked(exchange.method, route, input);
       checkResponse(exchange);

@@ -1493,6 +1493,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/paused-hooks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the tenant's paused incoming webhooks
+         * @description Requires the `tenant_admin` role, which can also resume or delete them.
+         */
+        get: operations["listPausedHooks"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/hooks/{secret}": {
         parameters: {
             query?: never;
@@ -4817,6 +4837,8 @@ export interface components {
             last_ts_ms: number;
             /** @description Number of unread messages that mention the user, capped at 50. */
             mentions: number;
+            /** @description In an encrypted conversation, the `ver` of the last message, edit or deletion, if it is known. */
+            message_ver?: number;
             /** @description The application's data, exactly as it was written. Absent if there is none. */
             meta?: {
                 [key: string]: unknown;
@@ -5557,6 +5579,8 @@ export interface components {
             mls_epoch: number;
             /** @description Whether a failover or restore may have undone the removal of a device. A member must check the leaves and make a commit. */
             needs_commit?: boolean;
+            /** @description Whether the server was restored since the last commit. A member should reset the group, because an offline device may be in an epoch that no longer exists. */
+            needs_reset?: boolean;
             /** @description The pending proposals. */
             proposals: components["schemas"]["MlsProposalPayload"][];
             /** @description The `ver` of the latest change that the response reflects. */
@@ -5941,15 +5965,17 @@ export interface components {
         /**
          * @description An incoming webhook.
          * @example {
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "created_by": "alice",
          *       "created_ms": 1767225600123,
-         *       "hook_id": "fe71e094a1c22f66",
+         *       "hook_id": "fe71e094a1c22f66525ddd85",
          *       "name": "CI",
          *       "paused": false,
-         *       "user_id": "hook:fe71e094a1c22f66"
+         *       "user_id": "hook:fe71e094a1c22f66525ddd85"
          *     }
          */
         Hook: {
+            conversation_id: components["schemas"]["ConversationId"];
             created_by: string;
             /** @description When the webhook was created, in Unix milliseconds. */
             created_ms: number;
@@ -5964,16 +5990,17 @@ export interface components {
             user_id: string;
         };
         /**
-         * @description Response to `GET /v1/conversations/{id}/hooks`.
+         * @description A list of incoming webhooks.
          * @example {
          *       "hooks": [
          *         {
+         *           "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *           "created_by": "alice",
          *           "created_ms": 1767225600123,
-         *           "hook_id": "fe71e094a1c22f66",
+         *           "hook_id": "fe71e094a1c22f66525ddd85",
          *           "name": "CI",
          *           "paused": false,
-         *           "user_id": "hook:fe71e094a1c22f66"
+         *           "user_id": "hook:fe71e094a1c22f66525ddd85"
          *         }
          *       ]
          *     }
@@ -9985,6 +10012,26 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+        };
+    };
+    listPausedHooks: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The webhooks, without their URLs. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HookList"];
+                };
             };
         };
     };

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::Poll;
 
-use e2ee::{Attachment, Error, Guard, Host, Job, Notice, Pending, Request};
+use e2ee::{Attachment, Bytes, Error, Guard, Host, Job, Notice, Pending, Request};
 
 use crate::imports::{now_ms, output_json, to_json};
 use crate::operations::parse;
@@ -50,8 +50,8 @@ impl Host for JavaScript {
         call("request", to_json(&request), Ok)
     }
 
-    fn upload(&self, archive: String) -> Pending<'_, Attachment> {
-        call("upload", to_json(&archive), |file| parse(&file))
+    fn upload(&self, archive: String, key: Bytes) -> Pending<'_, Attachment> {
+        call("upload", to_json(&(archive, key)), |file| parse(&file))
     }
 
     fn download(&self, archive: Attachment) -> Pending<'_, String> {

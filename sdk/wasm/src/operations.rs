@@ -54,7 +54,8 @@ pub(crate) async fn run(input: String) -> Result<String, Error> {
         "reinstate_identity" => to_json(&device.reinstate_identity().await?),
         "verify" => to_json(&device.verify(&args.text()?, &args.text()?).await?),
         "confirm" => to_json(&device.confirm(&args.text()?, args.optional()?.as_deref()).await?),
-        "transfer_history" => to_json(&device.transfer_history().await?),
+        "on_device_deleted" => to_json(&device.on_device_deleted(&args.text()?).await?),
+        "sync_backup" => to_json(&device.sync_backup().await?),
         "back_up" => to_json(&device.back_up(args.optional()?.as_deref()).await?),
         "restore" => to_json(&device.restore(&args.text()?).await?),
         "search" => to_json(&device.search(&matches, args.next()?).await?),
@@ -70,6 +71,7 @@ async fn run_in_conversation(
 ) -> Result<String, Error> {
     Ok(match name {
         "prepare" => to_json(&device.prepare(id).await?),
+        "on_removed" => to_json(&device.on_removed(id, &args.list()?).await?),
         "bind_direct" => to_json(&device.bind_direct(id, &args.text()?).await?),
         "seal" => to_json(&device.seal(id, &args.list()?, args.next()?).await?),
         "rejected" => to_json(&device.rejected(id, &args.list()?, &args.text()?).await?),

@@ -295,3 +295,28 @@ test("the sender sees who cannot read a message, and a server can neither drop t
   await startEncryptedDirect(wilma, "sven");
   await expect(page.locator("body")).toContainText("somebody other than the person shown");
 });
+
+test("encrypted messages stay readable after the browser has closed its databases", async ({
+  chat,
+}) => {
+  const [user, other] = [chat.user("ines"), chat.user("omar")];
+  const omar = await chat.newDevice();
+  await omar.page.addInitScript(`
+    const transaction = IDBDatabase.prototype.transaction;
+    globalThis.databases = new Set();
+    IDBDatabase.prototype.transaction = function (...args) {
+      if (this.name.startsWith("hearth-keys")) databases.add(this);
+      return transaction.apply(this, args);
+    };
+  `);
+  const ines = await chat.signIn(user);
+  await chat.signIn(other, undefined, { device: omar });
+  await publishedDevice(other);
+  await startEncryptedDirect(ines, "omar");
+  await ines.sendMessage("Before");
+  await omar.inboxRow("ines").click();
+  await expect(omar.bodies).toHaveText(["Before"]);
+  await omar.page.evaluate("databases.forEach((database) => database.close())");
+  await ines.sendMessage("After");
+  await expect(omar.bodies).toHaveText(["Before", "After"]);
+});

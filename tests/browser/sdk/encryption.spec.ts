@@ -272,7 +272,7 @@ test("a report with franking is accepted only with the real plaintext", async ({
   await report(plaintext);
 });
 
-test("after a restore from backup, devices that are ahead of the server join again", async ({
+test("after a restore from backup, a device that is ahead of the server reads on", async ({
   device,
   mesh,
 }) => {
@@ -296,8 +296,15 @@ test("after a restore from backup, devices that are ahead of the server join aga
   await Promise.all([ann.stop(), bob.stop(), cat.stop()]);
   await mesh.restore();
 
-  for (const each of [ann, bob]) await (await each.start()).encryption.sync(id);
-  await ann.send(id, "new");
+  const asAfterFailover: typeof bob.intercept = async ({ url }, send) => {
+    const response = await send();
+    if (!url.includes(`${other}/mls?`)) return response;
+    return new Response((await response.text()).replace('"needs_reset":true,', ""), response);
+  };
+  ann.intercept = bob.intercept = asAfterFailover;
+  // Bob is still offline, in an epoch that the server has lost.
+  await (await ann.start()).send(id, "new");
+  await bob.start();
   for (const each of [ann, bob]) await each.expectHistory(id, ["kept", "new"]);
   await expect.poll(() => bob.encryption.search("lost")).toEqual([]);
 

@@ -130,6 +130,9 @@ async fn later_messages_do_not_restore_the_id(admin: &User) {
     });
     session.send(frame).await.unwrap();
     session.next_of("message.ack").await;
+    let reused =
+        json!({"conversation_id": id, "client_msg_id": "1", "body": "y", "mentions": [USER]});
+    assert_eq!(admin.code("POST", "/v1/messages", reused).await, "client_msg_id_reused");
     content["client_msg_id"] = "4".into();
     admin.request_ok("PATCH", &format!("{chat}/messages/1"), content).await;
     let reaction = format!("{chat}/messages/1/reactions/%F0%9F%94%A5?user_id={USER}");

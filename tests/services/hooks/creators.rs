@@ -133,7 +133,11 @@ async fn a_subscription_pauses_until_resumed(
     assert_eq!(listed["paused"], true);
     let resume = format!("{hooks}/{}/resume", text(&listed["hook_id"]));
     assert_eq!(member.status("POST", &resume, Value::Null).await, 403);
-    owner.request_ok("POST", &resume, Value::Null).await;
+    assert_eq!(member.status("GET", "/v1/paused-hooks", Value::Null).await, 403);
+    let outsider = sign_in(mesh, "demo", "tess", &["tenant_admin"]);
+    assert!(outsider.get("/v1/paused-hooks").await["hooks"].as_array().unwrap().contains(&listed));
+    outsider.request_ok("POST", &resume, Value::Null).await;
+    assert_eq!(outsider.code("POST", &resume, Value::Null).await, "not_a_member");
     assert_eq!(post(&owner.edge, &url, BODY).await.status, 200);
     owner.send(&group, "private").await;
     control.events(1).await;

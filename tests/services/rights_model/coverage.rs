@@ -62,6 +62,10 @@ const SITUATIONS: &[Situation] = &[
         state.has_directory && !state.users_may.contains(&"lookup")
     }),
     ("group of the backend", |_, room| room.is_created_by_app && room.kind == Kind::Group),
+    ("post to the hook of a blocked user", |state, room| {
+        let mut posts = room.messages.values().filter(|it| it.sender != it.author);
+        posts.any(|post| room.members.keys().any(|user| state.blocks(user, post.author)))
+    }),
     ("hidden history", |_, room| room.members.keys().any(|&user| !room.shows(user, 1))),
     ("succession", |_, room| {
         room.log.iter().any(|event| matches!(event, Event::Removed { heir: Some(_), .. }))

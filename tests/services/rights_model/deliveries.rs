@@ -197,6 +197,6 @@ fn notification(state: &State, user: User, position: Position) -> Option<String>
     let room = &state.rooms[index];
     let message = &room.messages[&seq];
     let is_wanted =
-        state.is_active(user) && room.shows(user, seq) && !state.blocks(user, message.sender);
+        state.is_active(user) && room.shows(user, seq) && !state.blocks(user, message.author);
     message.text.as_ref().filter(|_| is_wanted).map(|text| format!("#{index} shows {seq}: {text}"))
 }

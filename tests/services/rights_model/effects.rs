@@ -228,6 +228,7 @@ impl Room {
         let seq = self.messages.len() + 1;
         let message = Message {
             sender,
+            author: self.hook.filter(|_| sender == HOOK).map_or(sender, |hook| hook.creator),
             text: Some(text),
             has_file,
             mentioned: BTreeSet::new(),

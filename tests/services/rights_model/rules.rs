@@ -26,6 +26,15 @@ pub(super) fn refusals(state: &State, operation: &Operation) -> Vec<Code> {
     if let Some(code) = account_refusal(state, actor) {
         return vec![code];
     }
+    if let Action::In(room, RoomAction::DeleteHook) = operation.action
+        && let Some(hook) = state.rooms[room].hook
+        && is_admin
+        && (hook.is_paused || !state.is_active(hook.creator))
+        && !state.rooms[room].is_erased
+        && (state.rooms[room].role(actor) < Some(Role::Admin) || state.rooms[room].is_muted(actor))
+    {
+        return Vec::new();
+    }
     let mut codes = match &operation.action {
         Action::In(room, action) => {
             let has_directory = state.shows_directory(if via == Via::App { APP } else { actor });

@@ -136,6 +136,8 @@ pub(super) enum Setting {
 #[derive(Clone, PartialEq)]
 pub(super) struct Message {
     pub(super) sender: User,
+    /// The sender, or the creator of the hook that has sent it.
+    pub(super) author: User,
     /// `None` after a deletion.
     pub(super) text: Option<String>,
     pub(super) has_file: bool,

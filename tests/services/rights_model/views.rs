@@ -144,7 +144,7 @@ fn inbox(state: &State, user: User) -> Vec<String> {
     for (index, room) in state.rooms.iter().enumerate() {
         let Some(member) = room.members.get(user) else { continue };
         let later = room.messages.values().skip(member.read_seq);
-        let unread = later.filter(|it| it.text.is_some() && !state.blocks(user, it.sender)).count();
+        let unread = later.filter(|it| it.text.is_some() && !state.blocks(user, it.author)).count();
         let head_seq = room.messages.len();
         let last = room.messages.get(&head_seq).filter(|_| room.shows(user, head_seq));
         let sender = last.map_or(NONE, |last| state.name(last.sender));
@@ -161,7 +161,7 @@ fn mentions(state: &State, user: User) -> Vec<String> {
         for (seq, message) in room.messages.range(member.joined_seq..) {
             if message.text.is_some()
                 && message.mentioned.contains(user)
-                && !state.blocks(user, message.sender)
+                && !state.blocks(user, message.author)
             {
                 facts.push(format!("#{index} mention in {seq}"));
             }
@@ -174,7 +174,7 @@ fn search(state: &State, user: User) -> Vec<String> {
     let mut facts = Vec::new();
     for (index, room) in state.rooms.iter().enumerate() {
         for (seq, message) in &room.messages {
-            if room.shows(user, *seq) && !state.blocks(user, message.sender) {
+            if room.shows(user, *seq) && !state.blocks(user, message.author) {
                 facts.extend(message.text.iter().map(|text| format!("#{index} hit {seq}: {text}")));
             }
         }

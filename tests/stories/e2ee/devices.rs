@@ -1,6 +1,6 @@
 //! Tests of stolen tokens, changed identities, and deleted or copied devices.
 
-use client::e2ee::{Keys, Status, Trust, Wait};
+use client::e2ee::{DeviceError, Keys, Status, Trust, Wait};
 use client::{Event, SendError};
 use data_encoding::BASE64;
 use futures_util::FutureExt as _;
@@ -25,7 +25,6 @@ pub(super) async fn a_stolen_token_reads_no_backup_history_or_new_message(mesh: 
     http::call("PUT", &edges[0], "/v1/devices/raw/key-packages", token, body).await;
 
     ann.device().back_up().await.unwrap();
-    ann.device().transfer_history().await.unwrap();
     let later = bob.group(&["token-ann"]).await;
     bob.send(later, "zqnext92").await;
     let listed = || async { Some(ann.http().inbox().await.unwrap()).filter(|it| it.len() == 3) };
@@ -40,6 +39,28 @@ pub(super) async fn a_stolen_token_reads_no_backup_history_or_new_message(mesh: 
     assert!(markers::find(thief.offline.dir(), &["zqpast91", "zqnext92"]).is_empty());
     let devices = ann.device().account().await.unwrap().devices;
     assert!(devices.iter().any(|it| it.device == thief.device_id() && it.is_waiting));
+}
+
+pub(super) async fn a_backup_that_a_thief_deletes_is_reported_and_repaired(mesh: &Mesh) {
+    let ann = Online::new(mesh, "backup-ann").await;
+    let id = ann.group(&[]).await;
+    let code = ann.device().back_up().await.unwrap();
+    ann.send(id, "after the code").await;
+    ann.device().sync_backup().await.unwrap();
+    let archive = || async {
+        let inbox = ann.http().inbox().await.unwrap();
+        inbox.into_iter().find(|it| it.conversation_id != id && it.head_seq == 2)
+    };
+    let archive = eventually("the second part", archive).boxed().await.conversation_id;
+    let ann = ann.close().await;
+
+    let mut laptop = Online::new(mesh, "backup-ann").await;
+    laptop.http().delete(archive, 2, &laptop.client.new_message_id()).await.unwrap();
+    let error = laptop.device().restore(&code).await.unwrap_err();
+    assert!(matches!(error, DeviceError::IncompleteBackup(_)), "{error}");
+    let _ann = ann.connect().await;
+    laptop.expect(Event::Imported { messages: 1 }).await;
+    assert_eq!(laptop.read(id).await, ["after the code"]);
 }
 
 pub(super) async fn a_deleted_device_cannot_join_again(mesh: &Mesh) {

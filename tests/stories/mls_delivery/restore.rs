@@ -1,5 +1,7 @@
 //! Histories that lose changes: a restore from backup, and a failover.
 
+use futures_util::FutureExt as _;
+use hearth_stories::e2ee::Online;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::{eventually, markers};
 use mls_member::IdentityKey;
@@ -21,9 +23,16 @@ async fn a_restore_repeats_the_deletion_of_a_device_and_the_replacement_of_an_id
     Device::new(&mesh, 0, "joy", "tablet").publish().await;
     let (id, group) = fay.create(&["hal", "ivy"]).await;
     tokio::join!(hal.until_listed(), ivy.device.until_listed());
+    let kim = Online::new(&mesh, "kim").boxed().await;
+    let notes = kim.group(&[]).await;
+    kim.send(notes, "kept").await;
+    let code = kim.device().back_up().await.unwrap();
     let backups = tempfile::tempdir().unwrap();
     let url = backups.path().to_str().unwrap();
     mesh.run_ok(&["backup", "create", "--to", url]);
+    kim.send(notes, "lost, like the part that replaces the first").await;
+    kim.device().sync_backup().await.unwrap();
+    kim.close().await;
     let later = Device::new(&mesh, 0, "hal", "tablet");
     later.publish().await;
     let stream = hal_stream();
@@ -51,7 +60,7 @@ async fn a_restore_repeats_the_deletion_of_a_device_and_the_replacement_of_an_id
     mesh.start();
     let state = fay.state(&id).await;
     assert_eq!([0, 1].map(|n| &state["proposals"][n]["user_id"]), ["hal", "ivy"]);
-    assert_eq!(state["needs_commit"], true);
+    assert_eq!([&state["needs_commit"], &state["needs_reset"]], [true; 2]);
     assert!(fay.claim(&["hal", "ivy"]).await.is_empty());
     assert_eq!(identity_of(&fay, "ivy").await["identity_key"], base64(&keys[2].public));
     assert_eq!(identity_of(&fay, "joy").await["identity_key"], base64(&first.public));
@@ -63,6 +72,8 @@ async fn a_restore_repeats_the_deletion_of_a_device_and_the_replacement_of_an_id
     }
     fay.commit(&id, Commit::new(&group, &[], &[&hal, &ivy.device])).await;
     assert_eq!(fay.state(&id).await.get("needs_commit"), None);
+    let laptop = Online::new(&mesh, "kim").boxed().await;
+    assert_eq!(laptop.device().restore(&code).boxed().await.unwrap(), 1);
 }
 
 fn hal_stream() -> wire::ConversationId {
@@ -90,7 +101,7 @@ async fn a_failover_stops_sends_until_a_member_commits() {
         phone.user.attempt("GET", &path, &json!(null)).await.filter(|it| it.status == 200)
     })
     .await;
-    assert_eq!(state.body["needs_commit"], true);
+    assert!(state.body["needs_commit"] == true && state.body["needs_reset"].is_null());
     let external = tablet.external_commit(&id).await;
     group.process_incoming_message(decode(&external.body["commit"])).unwrap();
     tablet.commit(&id, external).await;

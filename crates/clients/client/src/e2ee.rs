@@ -72,6 +72,9 @@ pub enum DeviceError {
     /// The operation does not apply to its arguments.
     #[error("{0}")]
     Invalid(&'static str),
+    /// A restore has read all that remains of a backup, but parts of it are missing.
+    #[error("{0}")]
+    IncompleteBackup(String),
 }
 
 impl DeviceError {
@@ -99,7 +102,9 @@ impl DeviceError {
     fn http(&self) -> Option<&HttpError> {
         match self {
             Self::Http(error) | Self::Transfer(TransferError::Http(error)) => Some(error),
-            Self::Transfer(_) | Self::Storage(_) | Self::Invalid(_) => None,
+            Self::Transfer(_) | Self::Storage(_) | Self::Invalid(_) | Self::IncompleteBackup(_) => {
+                None
+            }
         }
     }
 
@@ -210,13 +215,17 @@ impl Device {
     async fn call<T>(&self, operation: e2ee::Pending<'_, T>) -> Result<T, DeviceError> {
         let error = match operation.await {
             Ok(value) => return Ok(value),
+            Err(error) if error.code == "backup_incomplete" => {
+                return Err(DeviceError::IncompleteBackup(error.to_string()));
+            }
             Err(error) => error,
         };
         Err(DeviceError::Http(if error.is_transient {
-            HttpError::TimedOut { timeout: self.0.host.http.timeout(), last: error.message }
+            HttpError::TimedOut { timeout: self.0.host.http.timeout(), last: error.to_string() }
         } else {
-            let code = serde_json::from_value(error.code.into()).unwrap_or(ErrorCode::Internal);
-            HttpError::Refused { code, detail: error.message }
+            let code =
+                serde_json::from_value(error.code.clone().into()).unwrap_or(ErrorCode::Internal);
+            HttpError::Refused { code, detail: error.to_string() }
         }))
     }
 }

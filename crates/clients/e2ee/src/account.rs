@@ -6,17 +6,18 @@
 
 mod approval;
 pub(crate) mod key_packages;
+mod recovery;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::approval::{Grant, RECOVERY_CODE_BYTES};
-use crate::bytes::{Bytes, format_code};
+pub(crate) use self::recovery::RECOVERY_CODE_BYTES;
+use crate::bytes::{Bytes, format_code, json};
 use crate::content::Attachment;
 use crate::context::Context;
 use crate::host::{Error, Guard, Job, Notice, Pending};
 use crate::keys::{KEYS, KeyPair, Keys, Proposal, Status};
 
-/// The storage key of the archives that have yet to be imported.
+/// The storage key of the one-time archives from devices of release 0.2.0 that await their import.
 pub(crate) const IMPORTS: &str = "imports";
 /// With more waiting archives, the oldest is dropped.
 const IMPORTS_MAX: usize = 16;
@@ -32,7 +33,8 @@ pub struct Account {
     pub status: Status,
     /// The code to enter on an approved device, while this one needs approval.
     pub approval_code: Option<String>,
-    /// Whether the server has a backup of the current identity for a recovery code.
+    /// Whether the current identity has a recovery code. It is false while this device knows that
+    /// parts of the backup are missing, until it has uploaded them again.
     pub has_backup: bool,
     /// The user's devices that have published keys or requested approval, including this one.
     pub devices: Vec<OwnDevice>,
@@ -47,6 +49,33 @@ pub struct OwnDevice {
     pub is_approved: bool,
     /// Whether it has requested approval and has not received it.
     pub is_waiting: bool,
+}
+
+/// What the account knows about the backup.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct BackupStatus {
+    /// Whether the user has created a recovery code or approved a device.
+    pub(crate) is_enabled: bool,
+    /// The group that last had the newest part.
+    pub(crate) group: Option<String>,
+    /// Whether this device has not read it since its approval.
+    pub(crate) is_unread: bool,
+    /// Whether parts were missing at the last check.
+    pub(crate) is_damaged: bool,
+    /// Whether it lacks something that this device cannot upload.
+    pub(crate) has_gap: bool,
+}
+
+impl BackupStatus {
+    pub(crate) const KEY: &str = "backup/status";
+
+    pub(crate) async fn enable(context: &Context) -> Result<(), Error> {
+        if !context.load::<Self>(Self::KEY).await?.is_enabled {
+            context.update(Self::KEY, &|status: &mut Self| status.is_enabled = true).await?;
+            context.schedule_backup();
+        }
+        Ok(())
+    }
 }
 
 /// The response to `GET /v1/identity`.
@@ -67,15 +96,6 @@ struct DeviceView {
     identity_key: Option<Bytes>,
     request: Option<Bytes>,
     grant: Option<Bytes>,
-}
-
-#[derive(Serialize)]
-struct PutIdentity<'a> {
-    identity_key: &'a Bytes,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replaces: Option<Bytes>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    recovery: Option<Bytes>,
 }
 
 /// Exclusive access to the device's keys, which have just been compared with the server's view.
@@ -134,8 +154,7 @@ impl<'a> Checked<'a> {
             // The user is new, or the server was restored from a backup.
             self.propose(self.keys.identity.clone().unwrap_or_else(KeyPair::generate)).await?;
         } else if let Some(grant) = self.received_grant() {
-            queue_import(self.context, grant.archive).await?;
-            self.adopt(grant.identity).await?;
+            self.receive(&grant, true).await?;
         } else {
             self.request_approval().await?;
             let was_approved = self.keys.identity.is_some();
@@ -167,9 +186,9 @@ impl<'a> Checked<'a> {
     }
 
     async fn publish(&mut self, Proposal { identity, replaces }: Proposal) -> Result<(), Error> {
-        let put = PutIdentity { identity_key: &identity.public, replaces, recovery: None };
+        let put = json!({"identity_key": identity.public, "replaces": replaces});
         let path = self.context.as_device("/v1/identity");
-        let Err(error) = self.context.try_send("PUT", path.clone(), &put).await else {
+        let Err(error) = self.context.try_send("PUT", path.clone(), put).await else {
             return self.adopt(identity).await;
         };
         // The key may be dropped only if no attempt has been accepted.
@@ -194,7 +213,7 @@ impl<'a> Checked<'a> {
         self.refill_key_packages().await
     }
 
-    pub(crate) fn describe(&self) -> Account {
+    pub(crate) fn describe(&self, backup: &BackupStatus) -> Account {
         let status = self.keys.status;
         let describe = |it: &DeviceView| OwnDevice {
             device: it.device_id.clone(),
@@ -215,13 +234,13 @@ impl<'a> Checked<'a> {
         Account {
             status,
             approval_code: request.map(|request| format_code(&request.code)),
-            has_backup: self.backup().1,
+            has_backup: self.has_recovery() && !backup.is_damaged && !backup.has_gap,
             devices,
         }
     }
 }
 
-/// Remembers an archive that an approved device has sent, and schedules its import.
+/// Remembers an archive that an approved device of release 0.2.0 has sent, and schedules its import.
 pub(crate) async fn queue_import(
     context: &Context,
     archive: Option<Attachment>,

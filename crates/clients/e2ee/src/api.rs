@@ -4,7 +4,7 @@
 //! with this crate.
 
 use data_encoding::BASE32_NOPAD;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::bytes::Bytes;
@@ -17,6 +17,8 @@ pub(crate) const PAGE_MAX: usize = 200;
 pub(crate) const PAGES_MAX: usize = 5_000;
 /// The id that replaces an erased user's.
 pub(crate) const ERASED: &str = "erased:";
+/// The name of the group that carries a user's backup. Applications should hide it.
+pub const ARCHIVE_NAME: &str = "hearth:archive";
 
 /// The properties that are part of a conversation's id, so that a server cannot change them.
 #[derive(Clone, Copy)]
@@ -94,7 +96,7 @@ impl Change {
     }
 }
 
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct Position {
     pub(crate) ver: u64,
     /// The epoch of the log, which is unrelated to that of MLS.
@@ -119,6 +121,22 @@ pub struct Message {
     pub(crate) edited_ts_ms: Option<u64>,
     pub(crate) recovered: bool,
     pub(crate) deleted: bool,
+    pub(crate) attachments: Vec<File>,
+}
+
+/// An attachment as the server stores it.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct File {
+    pub(crate) media_id: String,
+    pub(crate) bytes: u64,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct HistoryPage {
+    pub(crate) messages: Vec<Message>,
+    #[serde(default)]
+    pub(crate) first_seq: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -187,6 +205,7 @@ pub(crate) struct GroupView {
     pub(crate) devices: Vec<Entry>,
     pub(crate) proposals: Vec<Entry>,
     pub(crate) needs_commit: bool,
+    pub(crate) needs_reset: bool,
 }
 
 impl GroupView {
@@ -200,10 +219,19 @@ impl GroupView {
 #[derive(Deserialize)]
 pub(crate) struct Conversation {
     pub(crate) conversation_id: String,
-    pub(crate) name: Option<String>,
+    name: Option<String>,
+    pub(crate) head_seq: Option<u64>,
+    /// The `ver` of the last message, edit or deletion.
+    pub(crate) message_ver: Option<u64>,
 }
 
-/// Lists the user's encrypted conversations.
+impl Conversation {
+    pub(crate) fn is_archive(&self) -> bool {
+        self.name.as_deref() == Some(ARCHIVE_NAME)
+    }
+}
+
+/// Lists the user's encrypted conversations, and remembers those that may carry a backup.
 pub(crate) async fn inbox(context: &Context) -> Result<Vec<Conversation>, Error> {
     #[derive(Deserialize)]
     struct Page {
@@ -213,8 +241,15 @@ pub(crate) async fn inbox(context: &Context) -> Result<Vec<Conversation>, Error>
     let (mut all, mut query) = (Vec::new(), String::new());
     for _ in 0..PAGES_MAX {
         let page: Page = context.get(format!("/v1/inbox?limit={PAGE_MAX}{query}")).await?;
-        let listed = page.conversations.into_iter();
-        all.extend(listed.filter(|it| Class::of(&it.conversation_id).is_some()));
+        for row in
+            page.conversations.into_iter().filter(|it| Class::of(&it.conversation_id).is_some())
+        {
+            context
+                .session()
+                .archives
+                .extend(row.is_archive().then(|| row.conversation_id.clone()));
+            all.push(row);
+        }
         let Some(next) = page.next else { return Ok(all) };
         query = format!("&cursor={}", encode(&next));
     }

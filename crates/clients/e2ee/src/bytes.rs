@@ -38,8 +38,21 @@ pub(crate) fn random_id() -> String {
     HEXLOWER.encode(&random(16))
 }
 
-pub(crate) fn to_json(value: &impl Serialize) -> String {
+pub(crate) fn to_json(value: &(impl Serialize + ?Sized)) -> String {
     serde_json::to_string(value).expect("plain data in memory always serializes")
+}
+
+/// Encodes a flat object like `serde_json::json!`, whose `Value` would add 4 kB to the WebAssembly.
+macro_rules! json {
+    ({$($name:literal: $value:expr),* $(,)?}) => {
+        $crate::bytes::object(&[$(($name, $crate::bytes::to_json(&$value))),*])
+    };
+}
+pub(crate) use json;
+
+pub(crate) fn object(fields: &[(&str, String)]) -> String {
+    let fields: Vec<_> = fields.iter().map(|(name, value)| format!("\"{name}\":{value}")).collect();
+    format!("{{{}}}", fields.join(","))
 }
 
 pub(crate) fn from_json<T: de::DeserializeOwned>(bytes: &[u8]) -> Option<T> {

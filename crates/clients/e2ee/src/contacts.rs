@@ -5,15 +5,17 @@
 //! publishes no identity key is identified by the signature keys of its devices instead, so each
 //! further device is a change of identity.
 
+mod verifications;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use mls_member::Leaf;
 use mls_member::crypto::sha256;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
+pub(crate) use self::verifications::Verifications;
 use crate::api::PAGE_MAX;
-use crate::bytes::{Bytes, digest, to_json};
+use crate::bytes::{Bytes, digest, json, to_json};
 use crate::context::{Context, parse_response};
 use crate::host::{Error, Notice};
 
@@ -88,6 +90,9 @@ pub(crate) struct Contact {
     pub(crate) has_changed: bool,
     /// The keys that the user has accepted in place of verified ones, in that order.
     pub(crate) confirmed: Vec<Bytes>,
+    /// Counts the user's verifications and confirmations, so that their devices agree on the last.
+    #[serde(default)]
+    pub(crate) decisions: u64,
 }
 
 /// Hides a message of a verified contact until the user accepts the key under which it was sent.
@@ -137,10 +142,24 @@ impl Contact {
     pub(crate) fn merge(&mut self, other: &Self) {
         if self.keys.is_empty() {
             self.clone_from(other);
-        } else if self.verified.is_empty() && !other.keys.is_empty() {
+            return;
+        }
+        let (own, theirs) = (self.decision(), other.decision());
+        if own < theirs {
+            if self.trust() == Trust::NeedsConfirmation && !other.has_warning() {
+                self.confirmed.extend_from_slice(&other.keys);
+            }
+            self.decisions = other.decisions;
             self.verified.clone_from(&other.verified);
+            self.has_changed = other.has_changed || self.keys != other.keys;
+        } else if own == theirs && self.verified.is_empty() {
             self.has_changed |= self.keys != other.keys;
         }
+    }
+
+    /// Of two concurrent decisions, a verification wins.
+    fn decision(&self) -> (u64, &[Bytes]) {
+        (self.decisions, &self.verified)
     }
 
     /// Follows the directory. `leaves` are those that name this user.
@@ -178,6 +197,12 @@ pub(crate) struct Listing {
 }
 
 pub(crate) type Bucket = BTreeMap<String, Contact>;
+
+/// Returns a digest that is equal on devices that have merged each other's contacts.
+pub(crate) fn digest_of(contacts: &Bucket) -> Bytes {
+    let decisions = contacts.iter().map(|(user, contact)| (user, contact.decision()));
+    digest(to_json(&Vec::from_iter(decisions)).as_bytes())
+}
 
 /// The stored contacts and the directory, cached for one operation.
 pub(crate) struct Contacts<'a> {
@@ -221,11 +246,12 @@ impl<'a> Contacts<'a> {
     }
 
     /// Changes contacts, and announces each new warning. This device's own user is skipped.
+    /// Returns whether any has changed.
     pub(crate) async fn update(
         &mut self,
         users: &[&str],
         change: &(dyn Fn(&str, &mut Contact) + Sync),
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let context = self.context;
         let _guard = context.host.lock("contacts".to_owned()).await?;
         self.buckets.clear();
@@ -237,19 +263,23 @@ impl<'a> Contacts<'a> {
             if contact == before || user == context.user() {
                 continue;
             }
+            if before.keys.is_empty() && contact.decision() == before.decision() {
+                context.load::<Verifications>(Verifications::KEY).await?.apply(user, &mut contact);
+            }
             if contact.has_warning() && (!before.has_warning() || before.keys != contact.keys) {
                 warnings.push(Notice::IdentityChanged { user: user.to_owned() });
             }
             changed.insert(bucket_of(user));
             self.bucket(bucket_of(user)).await?.insert(user.to_owned(), contact);
         }
-        if !changed.is_empty() {
+        let has_changed = !changed.is_empty();
+        if has_changed {
             let write = |number| (key_of(number), self.buckets.get(&number).map(to_json));
             let writes = changed.into_iter().map(write).collect();
             context.host.write(writes).await?;
         }
         warnings.into_iter().for_each(|warning| context.host.notify(warning));
-        Ok(())
+        Ok(has_changed)
     }
 
     /// Looks up the users of these leaves in the directory, and pins the identities listed there.
@@ -262,7 +292,7 @@ impl<'a> Contacts<'a> {
         users.extend(leaves.iter().map(|leaf| leaf.user.as_str()));
         for users in Vec::from_iter(users).chunks(PAGE_MAX) {
             let (path, body) = ("/v1/identities/query".to_owned(), json!({"user_ids": users}));
-            let response = self.context.send("POST", path, &body).await?;
+            let response = self.context.send("POST", path, body).await?;
             let Response { identities } = parse_response(&response)?;
             let follow = |user: &str, contact: &mut Contact| {
                 if let Some(listed) = identities.iter().find(|it| it.user_id == user) {

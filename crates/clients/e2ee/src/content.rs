@@ -129,7 +129,7 @@ pub(crate) struct Content {
     pub(crate) meta: Option<Box<RawValue>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) attachments: Vec<Attachment>,
-    /// Whether the attachment, if there is one, is an archive of the sender's history.
+    /// Whether the message belongs to the sender's backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) archive: bool,
 }

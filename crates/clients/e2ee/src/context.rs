@@ -9,7 +9,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::bytes::{random_id, to_json};
 use crate::content::{Serial, short_id};
-use crate::host::{Error, Host, Pending, Request};
+use crate::host::{Error, Host, Job, Pending, Request};
+
+/// Delay before a change is backed up. As much jitter keeps devices from uploading the same change.
+const BACKUP_DELAY_MS: u64 = 1_000;
+/// After a burst of ten parts, a device uploads one in this time.
+const BACKUP_INTERVAL_MS: u64 = 60_000;
+const BACKUP_BURST_MS: u64 = 10 * BACKUP_INTERVAL_MS;
 
 /// Identifies a device.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -47,6 +53,16 @@ pub(crate) struct Session {
     pub(crate) shown: BTreeMap<String, BTreeSet<u64>>,
     /// The checks for an approval since a conversation last needed one.
     pub(crate) approval_checks: u64,
+    /// The id, `head_seq` and `message_ver` of the conversations that have yet to be visited.
+    pub(crate) listed: Vec<(String, u64, u64)>,
+    /// The groups that may carry the backup.
+    pub(crate) archives: BTreeSet<String>,
+    /// The conversations with changes that may not be in the backup.
+    pub(crate) changed: BTreeSet<String>,
+    /// Whether all stored segments have been compared with the backup's.
+    pub(crate) has_scanned: bool,
+    /// When the uploads so far would end at the sustained rate (the generic cell rate algorithm).
+    backups_end_ms: u64,
     /// The number of messages that this instance has encrypted, by conversation.
     encrypted: BTreeMap<String, u64>,
 }
@@ -65,6 +81,18 @@ impl Context {
         let number = session.encrypted.entry(conversation.to_owned()).or_default();
         *number += 1;
         Serial { stream: short_id(&self.instance, conversation), number: *number }
+    }
+
+    pub(crate) fn schedule_backup(&self) {
+        let allowed_ms = self.session().backups_end_ms.saturating_sub(BACKUP_BURST_MS);
+        let wait_ms = allowed_ms.saturating_sub(self.host.now_ms()).min(BACKUP_INTERVAL_MS);
+        self.host.schedule(Job::Backup, wait_ms.max(BACKUP_DELAY_MS) + jitter(BACKUP_DELAY_MS));
+    }
+
+    pub(crate) fn count_backup(&self) {
+        let (now_ms, mut session) = (self.host.now_ms(), self.session());
+        let start_ms = session.backups_end_ms.clamp(now_ms, now_ms + BACKUP_BURST_MS);
+        session.backups_end_ms = start_ms + BACKUP_INTERVAL_MS;
     }
 
     pub(crate) fn user(&self) -> &str {
@@ -104,10 +132,9 @@ impl Context {
         &self,
         method: &'static str,
         path: String,
-        body: &impl Serialize,
+        body: String,
     ) -> Pending<'_, String> {
-        let body = Some(to_json(body));
-        self.host.request(Request { method, path, body, fails_if_limited: false })
+        self.host.request(Request { method, path, body: Some(body), fails_if_limited: false })
     }
 
     /// Like [`Self::send`], but does not wait for a rate limit.
@@ -115,10 +142,9 @@ impl Context {
         &self,
         method: &'static str,
         path: String,
-        body: &impl Serialize,
+        body: String,
     ) -> Pending<'_, String> {
-        let body = Some(to_json(body));
-        self.host.request(Request { method, path, body, fails_if_limited: true })
+        self.host.request(Request { method, path, body: Some(body), fails_if_limited: true })
     }
 
     /// Reads a stored value, or returns the default if there is none.

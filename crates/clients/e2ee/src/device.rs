@@ -1,6 +1,6 @@
 //! The public operations.
 
-mod archive;
+mod backup;
 mod identity;
 mod jobs;
 mod local;
@@ -8,11 +8,11 @@ mod local;
 use std::sync::Arc;
 
 use serde::Serialize;
-use serde_json::json;
 
-pub use self::archive::{ARCHIVE_NAME, Approval};
+pub use self::backup::Approval;
 pub use self::local::Hit;
 use crate::api::{Change, ERASED, Event, Message, Position};
+use crate::bytes::to_json;
 use crate::content::{Outgoing, Undecryptable};
 use crate::context::{Context, Options};
 use crate::host::{Error, Host, Job, Pending};
@@ -51,6 +51,12 @@ impl Device {
             replica.settle(Scope::Members).await?;
             Ok(replica.state.absent())
         })
+    }
+
+    /// Records that this user has removed or banned members. Nothing more is encrypted for them,
+    /// even if the server only pretends to have removed them.
+    pub fn on_removed<'a>(&'a self, id: &'a str, users: &'a [String]) -> Pending<'a, ()> {
+        Box::pin(async move { self.lock(id).await?.exclude(users).await })
     }
 
     /// Binds a conversation to the user as whose direct conversation it is opened or shown. Fails
@@ -123,7 +129,7 @@ impl Device {
                 None => ("POST", self.context.as_device("/v1/messages"), Some(id)),
             };
             let body = Body { conversation_id, client_msg_id, payload };
-            let error = match self.context.send(method, path, &body).await {
+            let error = match self.context.send(method, path, to_json(&body)).await {
                 Err(error) if !error.is_transient => error,
                 outcome => return outcome,
             };
@@ -147,10 +153,16 @@ impl Device {
             replica.advance(changes).await?;
             let (mut results, mut shown) = (Vec::new(), Vec::new());
             for change in changes {
-                if change.kind == "conversation.left" && self.context.options.forget_left {
-                    self.context.host.schedule(Job::Settle(id.to_owned()), 0);
+                if change.kind == "conversation.left" {
+                    self.on_left(id);
                 }
                 let event = change.event();
+                // An approving device posts a message, so that this one need not wait for its timer.
+                if !replica.is_approved()
+                    && matches!(&event, Event::Message(it) if it.sender == self.context.user())
+                {
+                    self.context.host.schedule(Job::Account, 0);
+                }
                 // The edit of a message that has since been deleted has no content.
                 let is_void = matches!(&event, Event::Edit(edit) if edit.ciphertext.is_none());
                 results.push(if let Event::Message(message) | Event::Edit(message) = event {
@@ -168,6 +180,15 @@ impl Device {
             replica.on_shown(shown).await?;
             Ok(results)
         })
+    }
+
+    fn on_left(&self, id: &str) {
+        if self.context.options.forget_left {
+            self.context.host.schedule(Job::Settle(id.to_owned()), 0);
+        }
+        if self.context.session().archives.contains(id) {
+            self.context.host.schedule(Job::Import, 0);
+        }
     }
 
     /// Returns the content of each message of a history page, which reflects the change `ver`.
@@ -239,9 +260,7 @@ impl Device {
             let mut replica = self.lock(id).await?;
             replica.check_account_once().await?;
             replica.keys.approved()?;
-            let generation = replica.view().await?.generation;
-            let body = json!({"generation": generation});
-            self.context.try_send("POST", replica.path("mls/reset"), &body).await?;
+            replica.request_reset(replica.view().await?.generation).await?;
             replica.settle(Scope::Members).await
         })
     }

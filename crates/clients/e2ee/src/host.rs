@@ -4,6 +4,7 @@ use std::pin::Pin;
 
 use serde::{Deserialize, Serialize};
 
+use crate::bytes::Bytes;
 use crate::content::Attachment;
 
 /// An operation in progress.
@@ -21,10 +22,11 @@ pub trait Host: Send + Sync {
     /// response is an error with the problem's `code`. Every request is safe to repeat.
     fn request(&self, request: Request) -> Pending<'_, String>;
 
-    /// Encrypts and uploads an archive, like an attachment.
-    fn upload(&self, archive: String) -> Pending<'_, Attachment>;
+    /// Encrypts a part of the backup with this 32-byte key, and uploads it like an attachment.
+    fn upload(&self, archive: String, key: Bytes) -> Pending<'_, Attachment>;
 
-    /// Downloads, verifies and decrypts an archive.
+    /// Downloads and decrypts a part of the backup. Its key alone authenticates it, so `sha256` may
+    /// be empty.
     fn download(&self, archive: Attachment) -> Pending<'_, String>;
 
     /// Reads a value.
@@ -74,10 +76,14 @@ pub struct Request {
 pub enum Job {
     /// Checks the user's identity and this device's approval, and refills its key packages.
     Account,
-    /// Schedules `Settle` for every encrypted conversation of the user.
+    /// Schedules `Visit` for every encrypted conversation of the user.
     Inbox,
-    /// Imports the archives that this device has received.
+    /// Imports what other devices have added to the backup, and checks that it is intact.
     Import,
+    /// Adds to the backup what it lacks.
+    Backup,
+    /// Runs `Settle`, unless the inbox and the stored state show that nothing has happened.
+    Visit(String),
     /// Catches up with a conversation, joins its group, and commits what is pending.
     Settle(String),
     /// Adds the members of a conversation who have set up a device since the last attempt.
@@ -137,7 +143,7 @@ pub enum Notice {
         /// The message.
         client_msg_id: String,
     },
-    /// An archive has been imported.
+    /// Messages or contacts have been imported from the backup.
     Imported {
         /// The conversations in which earlier messages have become readable.
         conversations: Vec<String>,
@@ -147,9 +153,24 @@ pub enum Notice {
 }
 
 /// A failed operation. The stored state remains consistent.
+///
+/// It is one pointer, because every `?` moves it, which adds up in the WebAssembly module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{message}")]
-pub struct Error {
+#[error("{}", .0.message)]
+#[serde(transparent)]
+pub struct Error(Box<Failure>);
+
+impl std::ops::Deref for Error {
+    type Target = Failure;
+
+    fn deref(&self) -> &Failure {
+        &self.0
+    }
+}
+
+/// The fields of an [`Error`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
     /// An error code of the protocol, or one of the host's own.
     pub code: String,
     /// An explanation, which contains no secrets.
@@ -162,7 +183,18 @@ impl Error {
     /// Creates an error that is not transient.
     #[must_use]
     pub fn new(code: &str, message: impl Into<String>) -> Self {
-        Self { code: code.to_owned(), message: message.into(), is_transient: false }
+        Self(Box::new(Failure {
+            code: code.to_owned(),
+            message: message.into(),
+            is_transient: false,
+        }))
+    }
+
+    /// Sets whether the same operation may succeed later.
+    #[must_use]
+    pub fn transient(mut self, is_transient: bool) -> Self {
+        self.0.is_transient = is_transient;
+        self
     }
 
     pub(crate) fn invalid(message: &str) -> Self {
@@ -171,7 +203,7 @@ impl Error {
 
     pub(crate) fn contended() -> Self {
         let message = "the conversation's keys are changing too quickly; try again";
-        Self { is_transient: true, ..Self::new("overloaded", message) }
+        Self::new("overloaded", message).transient(true)
     }
 
     /// Returns whether the user has no access to the conversation.

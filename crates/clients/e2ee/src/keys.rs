@@ -1,5 +1,6 @@
 //! The long-term secrets of a device.
 
+use mls_member::crypto::hmac;
 use mls_member::{Identity, IdentityKey};
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +38,11 @@ impl KeyPair {
         IdentityKey { public: self.public.to_vec(), secret: self.secret.to_vec() }
     }
 
+    /// Returns the key of an identity's backup.
+    pub(crate) fn backup_key(&self) -> Bytes {
+        Bytes(hmac(&self.secret, b"hearth backup key v1"))
+    }
+
     pub(crate) fn generate() -> Self {
         let IdentityKey { public, secret } = IdentityKey::generate();
         Self { public: Bytes(public), secret: Bytes(secret) }
@@ -60,6 +66,9 @@ pub(crate) struct Keys {
     pub(crate) request: Option<RequestSecrets>,
     /// When the server last accepted key packages, by its own clock.
     pub(crate) published_ms: u64,
+    /// The last devices that the user has deleted from this one, newest first.
+    #[serde(default)]
+    pub(crate) deleted_devices: Vec<String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -17,7 +17,7 @@
 //! | `contacts` | the pinned identities of other users, and safety numbers |
 //! | `content`, `messages` | the plaintext format, and the decrypted messages |
 //! | `replica` | one conversation: its log, its commits, and the paths of a message |
-//! | `device` | the public operations |
+//! | `device` | the public operations, and the backup |
 
 #![warn(missing_docs)]
 
@@ -35,13 +35,13 @@ mod ranges;
 mod replica;
 
 pub use account::{Account, OwnDevice};
-pub use api::{Change, Message};
+pub use api::{ARCHIVE_NAME, Change, Message};
 pub use bytes::Bytes;
 pub use contacts::Trust;
 pub use content::{Attachment, Franking, Outgoing, Undecryptable};
 pub use context::Options;
-pub use device::{ARCHIVE_NAME, Approval, Device, Hit};
-pub use host::{Error, Guard, Host, Job, Notice, Pending, Request};
+pub use device::{Approval, Device, Hit};
+pub use host::{Error, Failure, Guard, Host, Job, Notice, Pending, Request};
 pub use keys::Status;
 pub use messages::Opened;
 pub use replica::{Batch, Participant, Payload, Sealed, Unreadable, WINDOW, Wait};

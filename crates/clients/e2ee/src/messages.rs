@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::host::Error;
 
 /// A segment is rewritten for every change, which also erases deleted and replaced text.
-const SEQS_PER_SEGMENT: u64 = 32;
+pub(crate) const SEQS_PER_SEGMENT: u64 = 32;
 /// The prefix of all keys that belong to conversations.
 const GROUPS: &str = "groups/";
 
@@ -113,6 +113,20 @@ impl Stored {
         self.sender == message.sender && ids.is_none_or(|(own, shown)| own == shown)
     }
 
+    /// Returns whether another device's copy should replace this device's. The server chooses the
+    /// times of edits, so their sender's order comes first.
+    pub(crate) fn improves_on(&self, known: &Self) -> bool {
+        let serial = |it: &Self| it.origin.as_ref()?.order.serial;
+        let is_outdated = serial(self)
+            .zip(serial(known))
+            .is_some_and(|(new, old)| new.stream == old.stream && new.number < old.number);
+        let is_newer = match known.plaintext {
+            Ok(_) => known.id() == self.id() && known.edited_ms < self.edited_ms,
+            Err(_) => known.digest == self.digest,
+        };
+        is_newer && !is_outdated
+    }
+
     /// Returns the content to show in place of what the server presents.
     pub(crate) fn open(&self, message: &Message) -> Result<Opened, Undecryptable> {
         let Content { body, mentions, meta, attachments, .. } = self.content()?;
@@ -151,12 +165,29 @@ pub(crate) struct Messages<'a> {
     context: &'a Context,
     prefix: String,
     loaded: BTreeMap<u64, Segment>,
-    changed: BTreeSet<u64>,
+    /// The numbers of the segments to write.
+    pub(crate) changed: BTreeSet<u64>,
 }
 
 /// Returns the prefix of the keys of a conversation.
 pub(crate) fn prefix_of(conversation: &str) -> String {
     format!("{GROUPS}{conversation}/")
+}
+
+pub(crate) fn segment_key(conversation: &str, number: u64) -> String {
+    format!("{}messages/{number}", prefix_of(conversation))
+}
+
+pub(crate) fn parse_segment_key(key: &str) -> Option<(&str, u64)> {
+    let (conversation, number) = key.strip_prefix(GROUPS)?.split_once("/messages/")?;
+    Some((conversation, number.parse().ok()?))
+}
+
+/// Lists the stored segments of all conversations.
+pub(crate) async fn segment_keys(context: &Context) -> Result<Vec<String>, Error> {
+    let mut keys = context.host.keys(GROUPS.to_owned()).await?;
+    keys.retain(|key| parse_segment_key(key).is_some());
+    Ok(keys)
 }
 
 /// Lists the conversations of which anything is stored.

@@ -41,7 +41,7 @@ use crate::messages::{Messages, prefix_of};
 const SETTLE_MS_PER_DEVICE: u64 = 300;
 const SETTLE_MS_MIN: u64 = 500;
 const SETTLE_MS_MAX: u64 = 20_000;
-/// Leaves time for an archive or an edit to make a message readable.
+/// Leaves time for the backup or an edit to make a message readable.
 const REPORT_DELAY_MS: u64 = 3_000;
 /// Collects the Welcomes of several groups before key packages are replaced.
 const REFILL_DELAY_MS: u64 = 2_000;
@@ -110,6 +110,9 @@ impl<'a> Replica<'a> {
     pub(crate) async fn save(&mut self) -> Result<(), Error> {
         let host = &self.context.host;
         self.state.group = self.group.as_mut().map(Group::save).transpose()?.map(Bytes);
+        for number in &self.messages.changed {
+            self.state.changed.insert(*number, *number);
+        }
         let mut writes = self.messages.take_writes();
         writes.push((self.state_key(), Some(to_json(&self.state))));
         host.write(writes).await?;
@@ -132,6 +135,10 @@ impl<'a> Replica<'a> {
     pub(crate) fn schedule_chores(&self) {
         if self.has_reports() && self.is_approved() {
             self.context.host.schedule(Job::Report(self.id.to_owned()), REPORT_DELAY_MS);
+        }
+        if !self.state.changed.0.is_empty() {
+            self.context.session().changed.insert(self.id.to_owned());
+            self.context.schedule_backup();
         }
         if self.state.unpruned_seq.is_some() {
             self.context.host.schedule(Job::Prune(self.id.to_owned()), 0);

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use client::e2ee::{Account, Device, DeviceError, OwnDevice, Status};
-use control_api::out::pluralize;
 
 use super::encrypted::Lines;
 
@@ -77,15 +76,12 @@ pub(super) async fn describe(device: Device) -> Lines {
 pub(super) async fn approve(device: Device, code: String) -> Lines {
     let approval = device.approve(&code).await?;
     let mut lines = vec![format!("approved the device {}", approval.device)];
-    lines.extend(approval.history_error.map(|error| {
-        format!("⚠ your history was not sent to it ({error}); use /transfer to try again")
-    }));
+    lines.extend(
+        approval
+            .history_error
+            .map(|error| format!("⚠ your history has not reached it yet ({error})")),
+    );
     Ok(lines)
-}
-
-pub(super) async fn transfer(device: Device) -> Lines {
-    let messages = pluralize(device.transfer_history().await?, "message");
-    Ok(vec![format!("sent {messages} to your other approved devices")])
 }
 
 pub(super) async fn back_up(device: Device) -> Lines {

@@ -183,7 +183,7 @@ impl Controller {
 
     /// Closes the session.
     pub(super) async fn close(&self) {
-        self.finish_sign_in().await;
+        self.finish_background_work().await;
         self.client.close().await;
     }
 

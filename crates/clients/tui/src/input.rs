@@ -116,7 +116,6 @@ pub(super) enum KeyCommand {
         user: String,
         number: String,
     },
-    Transfer,
     Backup,
     /// Imports the backup with this recovery code.
     Restore(String),
@@ -139,7 +138,6 @@ impl KeyCommand {
             ("verify", [user, number @ ..]) => {
                 Self::Verify { user: strip_at(user), number: number.join(" ") }
             }
-            ("transfer", []) => Self::Transfer,
             ("backup", []) => Self::Backup,
             ("restore", [_, ..]) => Self::Restore(rest.concat()),
             ("approve", [_, ..]) => Self::Approve(rest.concat()),
@@ -194,8 +192,7 @@ pub(super) const HELP: &[&str] = &[
     "/reset             replace the keys of this encrypted room if it is stuck",
     "/identity          list your own devices; /identity new; /identity reinstate",
     "/approve CODE      approve your new device that shows CODE",
-    "/transfer          send your encrypted history to your other approved devices",
-    "/backup            back up your identity and history under a new recovery code",
+    "/backup            keep your identity and history backed up under a new recovery code",
     "/restore CODE      approve this device and import the backup with this recovery code",
     "/bell on|off       ring the bell for direct messages and mentions",
     "/name NAME         set your display name",

@@ -78,12 +78,6 @@ pub fn fingerprint(draft: &Draft) -> u64 {
     mentions.iter().fold(hash, |hash, user| mix(hash, user.as_str().as_bytes()))
 }
 
-/// Returns whether a draft may be a retry although its [`fingerprint`] differs. Edges replace the
-/// mention of a user who has been erased since the first attempt.
-pub(crate) fn is_anonymized(draft: &Draft) -> bool {
-    draft.mentions.iter().any(UserId::is_erased)
-}
-
 /// Returns the [`fingerprint`] of a message as originally sent, even if it has been edited since.
 #[must_use]
 pub fn fingerprint_of_message(message: &Message) -> u64 {

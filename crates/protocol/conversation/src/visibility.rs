@@ -138,7 +138,7 @@ impl<'a> Viewer<'a> {
 
     #[must_use]
     pub fn has_blocked(&self, user: &UserId) -> bool {
-        self.blocked.binary_search(user).is_ok()
+        user.acts_for_any(self.blocked)
     }
 
     /// The tenant's backend sees every message and reaction.

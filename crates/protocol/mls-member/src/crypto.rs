@@ -68,6 +68,13 @@ impl HpkeKey {
     }
 }
 
+/// Returns the length of the result of [`hpke_seal`] with which `data` starts, or 0 if there is none.
+#[must_use]
+pub fn hpke_length(data: &[u8]) -> usize {
+    let mut rest = data;
+    HpkeCiphertext::mls_decode(&mut rest).map_or(0, |_| data.len() - rest.len())
+}
+
 /// Encrypts to a public key, and returns an encoded `HPKECiphertext`. A pre-shared key of at least
 /// 32 bytes also authenticates the sender. Its id is `info`.
 ///

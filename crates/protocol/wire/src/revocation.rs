@@ -27,6 +27,21 @@ const LOGOUTS_MAX: usize = 128;
 /// An ended login is listed until its tokens have expired, with a margin for clock skew.
 const LOGOUT_KEPT_MS: u64 = 2 * TOKEN_TTL_S * 1_000;
 
+/// Maximum number of [`Postdated`] tokens per user, which exceeds the accepted skew in seconds.
+const POSTDATED_MAX: usize = 64;
+
+/// A user's tokens that were presented before their `iat`, because the issuer's clock is ahead. It
+/// maps each `iat` to the time by which Hearth dates the token instead, both in Unix milliseconds.
+pub type Postdated = BTreeMap<u64, u64>;
+
+/// Records a postdated token, unless it has an earlier date already.
+pub fn add_postdated(tokens: &mut Postdated, iat_ms: u64, date_ms: u64) {
+    tokens.entry(iat_ms).and_modify(|known| *known = date_ms.min(*known)).or_insert(date_ms);
+    if tokens.len() > POSTDATED_MAX {
+        tokens.pop_first();
+    }
+}
+
 /// The age of a credential, in Unix milliseconds. Anything derived from a token inherits it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
@@ -73,6 +88,9 @@ pub struct TokenRevocation {
     /// Whether a device was removed from another one, as after a theft, and not by its own logout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_remote_removal: bool,
+    /// Tokens whose `iat` alone would let them survive a cutoff.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub postdated: Vec<(u64, u64)>,
 }
 
 /// Narrows the revocation of a built-in account's tokens. [`Issued::user_ms`] identifies a login.
@@ -92,13 +110,20 @@ impl TokenRevocation {
     #[must_use]
     pub fn new(subject: Subject, device: Option<&DeviceId>, before_ms: u64) -> Self {
         let device = device.map(|device| device_hash(&subject, device));
-        Self { subject, device, before_ms, scope: None, is_remote_removal: false }
+        Self {
+            subject,
+            device,
+            before_ms,
+            scope: None,
+            is_remote_removal: false,
+            postdated: Vec::new(),
+        }
     }
 
     /// Revokes some tokens of a built-in account, or their roles.
     #[must_use]
     pub fn for_account(subject: Subject, scope: AccountScope, before_ms: u64) -> Self {
-        Self { subject, device: None, before_ms, scope: Some(scope), is_remote_removal: false }
+        Self { scope: Some(scope), ..Self::new(subject, None, before_ms) }
     }
 }
 
@@ -116,6 +141,9 @@ pub struct Request {
     /// See [`TokenRevocation::is_remote_removal`].
     #[serde(default)]
     pub is_remote_removal: bool,
+    /// See [`TokenRevocation::postdated`].
+    #[serde(default)]
+    pub postdated: Vec<(u64, u64)>,
 }
 
 /// For each partition of a tenant's revocations, a number that changes after every write.
@@ -160,11 +188,15 @@ pub struct Cutoffs {
     /// The time and the result of the account's last role change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     roles: Option<(u64, Vec<String>)>,
+    /// See [`TokenRevocation::postdated`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub postdated: Postdated,
 }
 
 impl From<TokenRevocation> for Cutoffs {
     fn from(revocation: TokenRevocation) -> Self {
-        let TokenRevocation { subject, device, before_ms, scope, is_remote_removal } = revocation;
+        let TokenRevocation { subject, device, before_ms, scope, is_remote_removal, postdated } =
+            revocation;
         let empty = Self {
             subject,
             user_ms: 0,
@@ -174,6 +206,7 @@ impl From<TokenRevocation> for Cutoffs {
             spared_ms: None,
             logouts: BTreeSet::new(),
             roles: None,
+            postdated: postdated.into_iter().collect(),
         };
         if let Some(hash) = device {
             let remote_removal_ms = is_remote_removal.then_some(before_ms);
@@ -201,6 +234,9 @@ impl Cutoffs {
         self.user_ms = self.user_ms.max(other.user_ms);
         self.remote_removal_ms = self.remote_removal_ms.max(other.remote_removal_ms);
         self.roles = self.roles.max(other.roles.clone());
+        for (iat_ms, date_ms) in &other.postdated {
+            add_postdated(&mut self.postdated, *iat_ms, *date_ms);
+        }
         self.logouts.extend(&other.logouts);
         let last_ms = self.logouts.last().map_or(0, |(ended_ms, _)| *ended_ms);
         self.logouts.retain(|(ended_ms, _)| last_ms - ended_ms < LOGOUT_KEPT_MS);
@@ -272,8 +308,8 @@ impl Cutoffs {
 
     /// Returns the earliest time of issue that no cutoff of this device covers.
     #[must_use]
-    pub fn valid_from_ms(&self, device: &DeviceId) -> u64 {
-        self.user_ms.max(self.removed_ms(device))
+    pub fn valid_from_ms(&self, device: Option<&DeviceId>) -> u64 {
+        self.user_ms.max(device.map_or(0, |device| self.removed_ms(device)))
     }
 
     /// Returns the time and the result of the last role change, if that is after `known_ms`.

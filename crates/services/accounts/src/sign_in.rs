@@ -60,7 +60,7 @@ impl Accounts<'_> {
         let standing = self.standing(&account).await?;
         // A revocation covers the rest of its second, and its edge may have a faster clock.
         let cutoffs = standing.cutoffs.as_ref();
-        let valid_from_ms = cutoffs.map_or(0, |cutoffs| cutoffs.valid_from_ms(&device));
+        let valid_from_ms = cutoffs.map_or(0, |cutoffs| cutoffs.valid_from_ms(Some(&device)));
         let secret = service::random_hex();
         let add = |account: &mut Account| {
             if account.password != hash {

@@ -17,7 +17,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::rights::users_may;
+use conversation::rights::{Action, users_may};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -68,6 +68,7 @@ struct Hook {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Hook"))]
 pub(crate) struct HookView {
     hook_id: String,
+    conversation_id: ConversationId,
     /// The `sender` of the webhook's messages.
     user_id: UserId,
     /// The default `username` of its messages.
@@ -82,7 +83,7 @@ pub(crate) struct HookView {
     paused: bool,
 }
 
-/// Response to `GET /v1/conversations/{id}/hooks`.
+/// A list of incoming webhooks.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct HookList {
@@ -100,9 +101,10 @@ impl Hook {
         Creator { user: self.created_by.clone(), grant, is_admin: false }
     }
 
-    fn view(&self) -> HookView {
+    fn view(&self, conversation_id: ConversationId) -> HookView {
         HookView {
             hook_id: self.id.clone(),
+            conversation_id,
             user_id: self.user(),
             name: self.name.clone(),
             url: None,
@@ -137,7 +139,7 @@ impl Incoming {
         let rest = format!("{conversation}.{}", names::random::<24>());
         let secret = locator(&actor.tenant, None, &rest);
         let hook = Hook {
-            id: names::random::<8>(),
+            id: actor.user.hook_id(&names::random::<8>()),
             name,
             secret_hash: names::hash(&rest),
             created_by: actor.user.clone(),
@@ -161,7 +163,7 @@ impl Incoming {
             .await?;
         self.context.known_urls.insert(&secret);
         let url = Some(format!("{}/v1/hooks/{secret}", call.head.public_url));
-        Ok(Reply::json(201, &HookView { url, ..hook.view() }))
+        Ok(Reply::json(201, &HookView { url, ..hook.view(conversation) }))
     }
 
     /// `GET /v1/conversations/{id}/hooks`
@@ -170,21 +172,60 @@ impl Incoming {
         let conversation = self.authorize(&actor, call.path(0)?).await?;
         let mut hooks = Vec::new();
         for hook in self.hooks(&actor.tenant, conversation).await? {
-            let standing =
-                self.accounts.standing(&actor.tenant, &hook.creator(), Duration::ZERO).await?;
-            hooks.push(HookView { paused: standing != Standing::Active, ..hook.view() });
+            let paused = self.is_paused(&actor.tenant, &hook, Duration::ZERO).await?;
+            hooks.push(HookView { paused, ..hook.view(conversation) });
         }
         Ok(Reply::json(200, &HookList { hooks }))
     }
 
+    /// `GET /v1/paused-hooks`
+    pub(crate) async fn list_paused(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(Action::ManageBots)?;
+        let (tenant, requested, mut hooks) = (&call.head.tenant, Instant::now(), Vec::new());
+        for (key, listed) in self.table(tenant).list::<Vec<Hook>>("").await? {
+            let conversation = self.context.conversation(tenant, &key)?;
+            for hook in listed {
+                if self.is_paused(tenant, &hook, requested.elapsed()).await? {
+                    hooks.push(HookView { paused: true, ..hook.view(conversation) });
+                }
+            }
+        }
+        Ok(Reply::json(200, &HookList { hooks }))
+    }
+
+    async fn is_paused(
+        &self,
+        tenant: &TenantId,
+        hook: &Hook,
+        max_age: Duration,
+    ) -> Result<bool, Refusal> {
+        Ok(self.accounts.standing(tenant, &hook.creator(), max_age).await? != Standing::Active)
+    }
+
+    /// Returns the hook in the path, and whether the caller manages its conversation. A tenant admin
+    /// need not, if the hook is paused.
+    async fn find(&self, call: &mut Call) -> Result<(ConversationId, Hook, bool), Refusal> {
+        let (actor, id) = (call.actor()?, call.path(1)?.to_owned());
+        let is_admin = call.require(Action::ManageBots).is_ok();
+        let conversation = self.context.conversation(&actor.tenant, call.path(0)?)?;
+        let authorized = self.authorize(&actor, call.path(0)?).await;
+        let hooks = self.hooks(&actor.tenant, conversation).await?;
+        match hooks.into_iter().find(|hook| hook.id == id) {
+            Some(hook) if authorized.is_ok() => Ok((conversation, hook, true)),
+            Some(hook)
+                if is_admin && self.is_paused(&actor.tenant, &hook, Duration::ZERO).await? =>
+            {
+                Ok((conversation, hook, false))
+            }
+            Some(_) | None => Err(authorized.err().unwrap_or_else(|| not_found("hook"))),
+        }
+    }
+
     /// `POST /v1/conversations/{id}/hooks/{hook}/resume`
-    pub(crate) async fn resume(&self, call: Call) -> Result<Reply, Refusal> {
-        let (actor, presented, id) = (call.actor()?, call.grant()?, call.path(1)?.to_owned());
-        let conversation = self.authorize(&actor, call.path(0)?).await?;
-        let hook =
-            self.hooks(&actor.tenant, conversation).await?.into_iter().find(|it| it.id == id);
-        let creator = hook.ok_or_else(|| not_found("hook"))?.creator();
-        let grant = self.accounts.renew(&actor, presented, creator).await?;
+    pub(crate) async fn resume(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let (conversation, hook, _) = self.find(&mut call).await?;
+        let (actor, presented, id) = (call.actor()?, call.grant()?, hook.id.clone());
+        let grant = self.accounts.renew(&actor, presented, hook.creator()).await?;
         let renew = |mut hooks: Option<Vec<Hook>>| {
             if let Some(hook) = hooks.iter_mut().flatten().find(|hook| hook.id == id) {
                 hook.grant = Some(grant.clone());
@@ -199,13 +240,12 @@ impl Incoming {
     }
 
     /// `DELETE /v1/conversations/{id}/hooks/{hook}`
-    pub(crate) async fn delete(&self, call: Call) -> Result<Reply, Refusal> {
-        let (actor, id) = (call.actor()?, call.path(1)?);
-        let conversation = self.authorize(&actor, call.path(0)?).await?;
-        if !self.hooks(&actor.tenant, conversation).await?.iter().any(|hook| hook.id == id) {
-            return Err(not_found("hook"));
+    pub(crate) async fn delete(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let (conversation, hook, is_manager) = self.find(&mut call).await?;
+        let (actor, id) = (call.actor()?, hook.id.as_str());
+        if is_manager {
+            self.check_unfrozen(&actor, conversation).await?;
         }
-        self.check_unfrozen(&actor, conversation).await?;
         let delete = async {
             let revocation = Revocation::Hook { conversation, id: id.to_owned() };
             record(&self.context, &actor.tenant, revocation).await?;

@@ -115,7 +115,8 @@ impl Handler for Hooks {
         match call.operation() {
             "create_hook" => self.incoming.create(call).await,
             "hooks" => self.incoming.list(call).await,
-            "delete_hook" => self.incoming.delete(call).await,
+            "paused_hooks" => Box::pin(self.incoming.list_paused(call)).await,
+            "delete_hook" => Box::pin(self.incoming.delete(call)).await,
             "resume_hook" => Box::pin(self.incoming.resume(call)).await,
             "post" => Box::pin(self.incoming.post(call)).await,
             "subscribe" => self.outgoing.subscribe(call).await,

@@ -40,7 +40,7 @@ pub(crate) fn passes_threads(
     let Some(root) = candidate.thread else { return true };
     let state = states.iter().find(|state| state.root == root);
     let is_involved = candidate.hides_mentions
-        || candidate.added_by.as_ref().is_some_and(|by| !blocked.contains(by));
+        || candidate.added_by.as_ref().is_some_and(|by| !by.acts_for_any(blocked));
     let follows = state.and_then(|state| state.following).unwrap_or(is_involved);
     state.is_none_or(|state| state.read_seq < candidate.seq)
         && (follows || user.is_mentioned_in(&candidate.mentions))

@@ -1,7 +1,7 @@
 // The signed-in user's connections to the mesh. They are set once, because switching accounts
 // reloads the page.
 
-import { Http, type State, type TokenSource } from "@hearth/client";
+import { type Exchange, Http, type State, type TokenSource } from "@hearth/client";
 import { computed, signal } from "@preact/signals";
 import { isEmbedded, postToHost } from "../embed/host.ts";
 import { type Account, eraseAccount, freshToken, scopeOf } from "../identity/account.ts";
@@ -21,6 +21,8 @@ export let http: Http;
 export let tabs: Tabs;
 export let cache: Database;
 let device: string;
+/** Sees each successful request before its caller does. */
+export const observers: ((exchange: Exchange) => Promise<void>)[] = [];
 
 export const state = signal<State>({ phase: "connecting", behind: false, storeFailed: false });
 export const isSigningOut = signal(false);
@@ -36,7 +38,10 @@ export function openSession(signedIn: Account, listener: Listener): void {
   device = account.device ?? storedDeviceId();
   const token = account.tokens ?? tokenSource();
   cache = new Database(scoped("cache"));
-  http = new Http({ edges: edgeUrls(), token });
+  const inspect = async (exchange: Exchange) => {
+    for (const observe of observers) await observe(exchange);
+  };
+  http = new Http({ edges: edgeUrls(), token, inspect });
   tabs = new Tabs(scopeOf(account), deviceId(), token, listener);
 }
 

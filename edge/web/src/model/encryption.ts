@@ -5,7 +5,15 @@ import { HearthError, type HistoryResponse, type MessagePayload } from "@hearth/
 import { Encryption, IndexedDbKeyStore, type Notice } from "@hearth/client/mls";
 import { isEncrypted } from "@hearth/client/mls/link";
 import { signal } from "@preact/signals";
-import { deviceId, http, isSigningOut, me, scoped, tabs } from "../connection/session.ts";
+import {
+  deviceId,
+  http,
+  isSigningOut,
+  me,
+  observers,
+  scoped,
+  tabs,
+} from "../connection/session.ts";
 import { isEmbedded } from "../embed/host.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
@@ -27,6 +35,12 @@ export const firstPaint = Promise.withResolvers<void>();
 let loading: Promise<Encryption> | undefined;
 /** The latest binding of each direct conversation, which keeps the sends that await it in order. */
 const bindings = new Map<string, { peer: string; done: Promise<void> }>();
+
+observers.push(async (exchange) => {
+  // A failure of the key store must not make a removal seem to have failed.
+  if (loading && /(members|bans|devices)(\/\{\w+\})?$/.test(exchange.route))
+    await loading.then((encryption) => encryption.observe(exchange)).catch(console.warn);
+});
 
 export function loadEncryption(): Promise<Encryption> {
   loading ??= create();

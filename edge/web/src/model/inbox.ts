@@ -15,7 +15,7 @@ import { summaryOf } from "../text/files.ts";
 import { foldName } from "../text/names.ts";
 import { isEncrypted, isEncryptedDirect, sendRead } from "./encryption.ts";
 import { mentionsMe } from "./mentions.ts";
-import { blocked, matches, nameOf, ownProfile, profile } from "./people.ts";
+import { isBlocked, matches, nameOf, ownProfile, profile } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 import { unreadIn, unread as unreadThreads } from "./threads.ts";
 
@@ -276,7 +276,7 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
 
 function withMessage(row: Row, message: MessagePayload): Row {
   const { seq, sender, ts_ms, mentions, thread, recovered, deleted } = message;
-  const counts = !deleted && sender !== me && !blocked.value.includes(sender);
+  const counts = !deleted && sender !== me && !isBlocked(sender);
   const added = Math.max(0, seq - row.head_seq - (counts ? 0 : 1));
   const next = {
     ...row,

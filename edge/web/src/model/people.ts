@@ -40,7 +40,16 @@ const WATCHED_MAX = 200;
 export const ownProfile = signal<MePayload | undefined>(undefined);
 export const blocked = signal<string[]>([]);
 /** Whether a user is blocked. Their messages are folded and raise no notifications. */
-export const isBlocked = (user: string): boolean => blocked.value.includes(user);
+export const isBlocked = (user: string): boolean =>
+  blocked.value.some((it) => it === user || isHookOf(user, it));
+
+/** See `UserId::hook_id` in crates/protocol/wire. */
+function isHookOf(hook: string, creator: string): boolean {
+  if (!hook.startsWith("hook:")) return false;
+  const bytes = new TextEncoder().encode(hook.slice(5, 21) + creator);
+  const hash = bytes.reduce((hash, byte) => Math.imul(hash ^ byte, 0x1000193), 0x811c9dc5);
+  return Number.parseInt(hook.slice(21), 16) === hash >>> 0;
+}
 export const presence = signal(new Map<string, PresencePayload>());
 /** Whether the tenant lets users list its people and open groups. */
 export const hasDirectory = signal(true);

@@ -7,17 +7,21 @@ import { storageFailed } from "./local.ts";
 const STORE = "values";
 
 export class Database {
-  private readonly opened?: Promise<IDBDatabase>;
+  private opened?: Promise<IDBDatabase>;
   private isDiscarded = false;
 
   constructor(name: string) {
-    if (isEmbedded) return;
+    if (!isEmbedded) this.open(name);
+  }
+
+  private open(name: string): void {
     this.opened = new Promise((resolve, reject) => {
       const request = indexedDB.open(name);
       request.onupgradeneeded = () => request.result.createObjectStore(STORE);
       request.onerror = () => reject(request.error);
       request.onsuccess = () => {
         request.result.onversionchange = () => request.result.close();
+        request.result.onclose = () => this.open(name);
         resolve(request.result);
       };
     });

@@ -16,7 +16,8 @@ export interface Exchange {
   method: string;
   route: string;
   id: string;
-  body: unknown;
+  path?: Record<string, string | number>;
+  body?: unknown;
   response?: unknown;
 }
 

@@ -53,7 +53,9 @@ export class EncryptedClient extends Client {
     };
   }
 
-  async #inspect({ method, route, id, body, response }: Exchange): Promise<void> {
+  async #inspect(exchange: Exchange): Promise<void> {
+    const { method, route, id, body, response } = exchange;
+    await this.encryption.observe(exchange);
     if (method === "POST" && route === "/v1/conversations") {
       const { conversation_id: opened } = response as GroupPayload;
       const peer = (body as OpenConversation).user_id;

@@ -2,9 +2,11 @@
 
 import {
   type AttachmentPayload,
+  type Exchange,
   HearthError,
   type HistoryResponse,
   type Http,
+  isEncrypted,
   type ReceiptKind,
   type ServerFrame,
   type UploadOptions,
@@ -29,7 +31,7 @@ import type {
 } from "./types.ts";
 import type { WasmSources } from "./wasm.ts";
 
-/** The name of the group that carries a user's archives. Applications should hide it. */
+/** The name of the group that carries a user's backup. Applications should hide it. */
 export const ARCHIVE_NAME = "hearth:archive";
 /** A waiting message is tried again this often, because another tab or user may end the wait. */
 const RECHECK_MS = 2_000;
@@ -87,8 +89,8 @@ export class Encryption implements Cipher {
   }
 
   /**
-   * Approves the user's device that shows this code, and sends it the history. Throws `bad_request`
-   * for a malformed code and `not_found` for a wrong one.
+   * Approves the user's device that shows this code, and turns the backup on, from which that
+   * device reads the history. Throws `bad_request` for a malformed code and `not_found` for a wrong one.
    */
   approve(code: string): Promise<Approval> {
     return this.#call("approve", code);
@@ -211,14 +213,17 @@ export class Encryption implements Cipher {
     return downloadFile(http, attachment, { proxy, signal });
   }
 
-  /** Sends this device's messages to the user's other approved devices, and returns their number. */
-  transferHistory(): Promise<number> {
-    return this.#call("transfer_history");
+  /**
+   * Resolves when the backup is up to date, if it is on. That happens in the background within a
+   * minute, so call it only before the program exits or the user signs out.
+   */
+  syncBackup(): Promise<void> {
+    return this.#call("sync_backup");
   }
 
   /**
-   * Stores the identity key and the history under the returned recovery code, in place of the
-   * previous backup. Pass an earlier code to use it again.
+   * Turns the backup on, and stores the identity key under the returned recovery code in place of
+   * the previous one. Pass an earlier code to use it again.
    */
   backUp(code?: string): Promise<string> {
     return this.#call("back_up", code);
@@ -227,10 +232,23 @@ export class Encryption implements Cipher {
   /**
    * Approves this device with the recovery code, imports the backup, and returns the number of new
    * messages. Throws `not_found` for a wrong code. A backup of an earlier identity restores only
-   * the history, so check `account` afterwards.
+   * the history, so check `account` afterwards. After `backup_incomplete`, the device is approved
+   * and has all that remains.
    */
   restoreBackup(code: string): Promise<number> {
     return this.#call("restore", code);
+  }
+
+  /**
+   * Takes note of a successful request with which the user has removed a member or a device, so
+   * that nothing more is encrypted for them, whatever the server does. `EncryptedClient` calls it.
+   */
+  async observe({ method, route, id, path, body }: Exchange): Promise<void> {
+    const { remove, kind } = (body ?? {}) as { remove?: string[]; kind?: string };
+    const removed = kind === "ban" ? [path?.user] : remove;
+    if (method === "DELETE" && route === "/v1/devices/{device_id}")
+      await this.#call("on_device_deleted", path?.device_id);
+    else if (removed && isEncrypted(id)) await this.#call("on_removed", id, removed);
   }
 
   /** Stops the background work, and aborts all requests. Later operations throw `closed`. */

@@ -39,8 +39,7 @@ export async function encryptFile(
   return sealFile(new File([stripped.data], plain.name, { type: plain.type }));
 }
 
-export async function sealFile(plain: File): Promise<EncryptedFile> {
-  const key = randomBytes(32);
+export async function sealFile(plain: File, key: Bytes = randomBytes(32)): Promise<EncryptedFile> {
   const sealed = await seal(key, new Uint8Array(await plain.arrayBuffer()));
   const type = "application/octet-stream";
   const attachment = {
@@ -65,7 +64,7 @@ export async function uploadFile(
 export async function downloadFile(
   http: Http,
   attachment: AttachmentPayload & Partial<EncryptedAttachment>,
-  { proxy, signal }: { proxy?: boolean; signal?: AbortSignal },
+  { proxy, signal, isArchive }: { proxy?: boolean; signal?: AbortSignal; isArchive?: boolean },
 ): Promise<Bytes> {
   const invalid = new HearthError({ code: "rejected", message: "the file cannot be decrypted" });
   if (!attachment.key) throw invalid;
@@ -77,7 +76,8 @@ export async function downloadFile(
     throw new HearthError({ code, message: "the file could not be downloaded" });
   }
   const sealed = new Uint8Array(await response.arrayBuffer());
-  if (toBase64(await sha256(sealed)) !== attachment.sha256) throw invalid;
+  // Only the user's own devices have the key of an archive, so it needs no hash.
+  if (!isArchive && toBase64(await sha256(sealed)) !== attachment.sha256) throw invalid;
   try {
     return await unseal(fromBase64(attachment.key), sealed);
   } catch {

@@ -1,7 +1,7 @@
 /** Performs the core's I/O. `Host` in crates/clients/e2ee defines each call. */
 
 import { sleep } from "../waiting.ts";
-import { fromUtf8 } from "./bytes.ts";
+import { fromBase64, fromUtf8 } from "./bytes.ts";
 import type { EncryptionOptions } from "./encryption.ts";
 import { downloadFile, sealFile, uploadFile } from "./files.ts";
 import type { KeyStore } from "./store.ts";
@@ -24,7 +24,8 @@ interface Request {
 
 export type Call =
   | { kind: "request"; value: Request }
-  | { kind: "upload" | "read" | "keys" | "lock"; value: string }
+  | { kind: "upload"; value: [archive: string, key: string] }
+  | { kind: "read" | "keys" | "lock"; value: string }
   | { kind: "download"; value: EncryptedAttachment }
   | { kind: "write"; value: [string, string | null][] }
   | { kind: "sleep"; value: number };
@@ -39,11 +40,12 @@ export async function perform(environment: Environment, locks: Locks, call: Call
       return JSON.stringify(await http.unchecked(method, path, input)) ?? "";
     }
     case "upload": {
-      const sealed = await sealFile(new File([call.value], "archive"));
+      const [archive, key] = call.value;
+      const sealed = await sealFile(new File([archive], "archive"), fromBase64(key));
       return JSON.stringify(await uploadFile(environment, sealed, { signal }));
     }
     case "download":
-      return fromUtf8(await downloadFile(http, call.value, { proxy, signal }));
+      return fromUtf8(await downloadFile(http, call.value, { proxy, signal, isArchive: true }));
     case "read": {
       const value = await keys.get(call.value);
       return value === undefined ? "" : `=${value}`;

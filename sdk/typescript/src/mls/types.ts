@@ -13,6 +13,7 @@ export interface Account {
   status: "approved" | "unapproved" | "replaced" | "deleted";
   /** The code to enter on an approved device, while this one needs approval. */
   approvalCode?: string;
+  /** Whether there is a recovery code. False while this device knows of missing parts. */
   hasBackup: boolean;
   /** The user's devices according to the server, starting with this one. */
   devices: { device: string; isApproved: boolean; isWaiting: boolean }[];
@@ -20,7 +21,7 @@ export interface Account {
 
 export interface Approval {
   device: string;
-  /** The reason why the history could not be sent to that device. */
+  /** The reason why the backup, from which that device reads the history, is not up to date. */
   historyError?: Failure;
 }
 
@@ -57,7 +58,7 @@ export type Notice =
   | { type: "readable"; conversation: string }
   /** An acknowledged message of this device was lost with a region. */
   | { type: "lost"; conversation: string; clientMsgId: string }
-  /** An archive has made earlier messages readable. */
+  /** The backup has made earlier messages readable, or has changed the trust in contacts. */
   | { type: "imported"; conversations: string[]; messages: number };
 
 /**

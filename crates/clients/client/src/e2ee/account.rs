@@ -1,4 +1,4 @@
-//! The user's identity: approval of devices, backups and history transfer.
+//! The user's identity: approval of devices, and the backup.
 
 use e2ee::{Account, Approval};
 
@@ -25,7 +25,8 @@ impl Device {
         self.account().await.map(drop)
     }
 
-    /// Approves the user's device that shows this code, and sends it the history.
+    /// Approves the user's device that shows this code, and turns the backup on, from which that
+    /// device reads the history.
     ///
     /// # Errors
     /// Fails with `bad_request` for a malformed code and `not_found` for a wrong one.
@@ -33,8 +34,8 @@ impl Device {
         self.call(self.0.core.approve(code)).await
     }
 
-    /// Waits until the history that this device has been sent is imported. The client does this in
-    /// the background, and reports [`Event::Imported`](crate::Event::Imported).
+    /// Waits until what other devices have backed up is imported. The client does this in the
+    /// background, and reports [`Event::Imported`](crate::Event::Imported).
     ///
     /// # Errors
     /// See [`DeviceError`].
@@ -59,17 +60,17 @@ impl Device {
         self.call(self.0.core.reinstate_identity()).await
     }
 
-    /// Sends this device's decrypted messages to the user's other approved devices, which import
-    /// them when they are next online. Returns the number of messages.
+    /// Waits until the backup is up to date, if it is on. The client does this in the background
+    /// within a minute, so call it only before the program exits or deletes its keys.
     ///
     /// # Errors
     /// See [`DeviceError`].
-    pub async fn transfer_history(&self) -> Result<usize, DeviceError> {
-        self.call(self.0.core.transfer_history()).await
+    pub async fn sync_backup(&self) -> Result<(), DeviceError> {
+        self.call(self.0.core.sync_backup()).await
     }
 
-    /// Stores the identity key and the history under a new recovery code, in place of the previous
-    /// backup. Returns the code, which is stored nowhere.
+    /// Turns the backup on, and stores the identity key under a new recovery code in place of the
+    /// previous one. Returns the code, which is stored nowhere.
     ///
     /// # Errors
     /// See [`DeviceError`].
@@ -81,7 +82,8 @@ impl Device {
     /// new messages. A backup of an earlier identity restores only the history.
     ///
     /// # Errors
-    /// Fails with `bad_request` for a malformed code and `not_found` for a wrong one.
+    /// Fails with `bad_request` for a malformed code and `not_found` for a wrong one. After
+    /// [`DeviceError::IncompleteBackup`], the device is approved and has all that remains.
     pub async fn restore(&self, code: &str) -> Result<usize, DeviceError> {
         self.call(self.0.core.restore(code)).await
     }

@@ -40,7 +40,10 @@ impl Device {
     ) -> Result<AttachmentPayload, DeviceError> {
         let stripped = tokio::task::spawn_blocking(|| media_metadata::strip(bytes)).await;
         let bytes = stripped.ok().and_then(Result::ok).ok_or(KEEPS_LOCATION)?;
-        let descriptor = store(&self.0.host.http, name, content_type, bytes, progress).await?;
+        let stored =
+            store(&self.0.host.http, Bytes(random::<32>().to_vec()), bytes, progress).await?;
+        let descriptor =
+            Attachment { name: name.into(), content_type: content_type.into(), ..stored };
         let attachment = describe(&descriptor);
         let storage = &self.keys().storage;
         let _lock = storage.lock(UPLOADS).await?;
@@ -82,38 +85,31 @@ impl Device {
             .into_iter()
             .find(|file| file.media_id == media_id)
             .ok_or(DeviceError::Invalid("this device does not have the key of that file"))?;
-        fetch(&self.0.host.http, &descriptor, progress).await
+        fetch(&self.0.host.http, &descriptor, Some(&descriptor.sha256), progress).await
     }
 }
 
 pub(super) async fn store(
     http: &Http,
-    name: &str,
-    content_type: &str,
+    key: Bytes,
     plaintext: Vec<u8>,
     progress: impl FnMut(u64, u64),
 ) -> Result<Attachment, DeviceError> {
-    let (bytes, key) = (plaintext.len() as u64, random());
+    let bytes = plaintext.len() as u64;
     if bytes > FILE_BYTES_MAX {
         return Err(TOO_LARGE);
     }
     let sealed = seal(&key, plaintext);
     let sha256 = sha256(&sealed);
     let media = Box::pin(http.upload("file", Cursor::new(sealed), progress)).await?;
-    Ok(Attachment {
-        media_id: media.media_id,
-        name: name.into(),
-        content_type: content_type.into(),
-        bytes,
-        key: Bytes(key.to_vec()),
-        sha256,
-        ..Attachment::default()
-    })
+    Ok(Attachment { media_id: media.media_id, bytes, key, sha256, ..Attachment::default() })
 }
 
+/// Without `digest`, anybody who has the key may have written the file.
 pub(super) async fn fetch(
     http: &Http,
     descriptor: &Attachment,
+    digest: Option<&Bytes>,
     progress: impl FnMut(u64, u64),
 ) -> Result<Vec<u8>, DeviceError> {
     if descriptor.bytes > FILE_BYTES_MAX {
@@ -124,7 +120,7 @@ pub(super) async fn fetch(
     let mut sealed = vec![0; length];
     let target = Cursor::new(&mut sealed[..]);
     Box::pin(http.download(&descriptor.media_id, target, progress)).await?;
-    let intact = Some(sealed).filter(|sealed| sha256(sealed) == descriptor.sha256);
+    let intact = Some(sealed).filter(|sealed| digest.is_none_or(|it| sha256(sealed) == *it));
     intact
         .and_then(|sealed| unseal(&descriptor.key.0, sealed))
         .ok_or(DeviceError::Invalid("the file is not the one that was sent"))
@@ -147,7 +143,7 @@ fn sha256(bytes: &[u8]) -> Bytes {
     Bytes(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref().to_vec())
 }
 
-fn seal(key: &[u8; 32], mut bytes: Vec<u8>) -> Vec<u8> {
+fn seal(key: &[u8], mut bytes: Vec<u8>) -> Vec<u8> {
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key).expect("the key has 32 bytes"));
     let nonce = random();
     key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes)

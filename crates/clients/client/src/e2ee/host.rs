@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use e2ee::{Attachment, Error, Guard, Job, Notice, Pending, Request};
+use e2ee::{Attachment, Bytes, Error, Guard, Job, Notice, Pending, Request};
 
 use super::jobs::{Jobs, Task};
 use super::{DeviceError, Keys, files};
@@ -23,18 +23,17 @@ impl e2ee::Host for Host {
         Box::pin(async move { self.http.forward(request).await.map_err(failure) })
     }
 
-    fn upload(&self, archive: String) -> Pending<'_, Attachment> {
+    fn upload(&self, archive: String, key: Bytes) -> Pending<'_, Attachment> {
         Box::pin(async move {
-            let bytes = archive.into_bytes();
-            let file =
-                files::store(&self.http, "archive.json", "application/json", bytes, |_, _| {});
+            let file = files::store(&self.http, key, archive.into_bytes(), |_, _| {});
             file.await.map_err(failure)
         })
     }
 
     fn download(&self, archive: Attachment) -> Pending<'_, String> {
         Box::pin(async move {
-            let bytes = files::fetch(&self.http, &archive, |_, _| {}).await.map_err(failure)?;
+            let bytes =
+                files::fetch(&self.http, &archive, None, |_, _| {}).await.map_err(failure)?;
             String::from_utf8(bytes)
                 .map_err(|_| Error::new("unsupported", "unknown archive format"))
         })
@@ -105,14 +104,12 @@ fn event_of(notice: Notice) -> Option<Event> {
         Notice::Lost { conversation, client_msg_id } => {
             Event::Lost { conversation: conversation.parse().ok()?, client_msg_id }
         }
+        Notice::Imported { messages: 0, .. } => return None,
         Notice::Imported { messages, .. } => Event::Imported { messages },
     })
 }
 
 fn failure(error: impl Into<DeviceError>) -> Error {
     let error = error.into();
-    Error {
-        is_transient: error.is_transient(),
-        ..Error::new(error.code().as_str(), error.detail())
-    }
+    Error::new(error.code().as_str(), error.detail()).transient(error.is_transient())
 }

@@ -37,6 +37,14 @@ impl Encryption for Device {
         Ok(self.bind(id, peer).await?)
     }
 
+    async fn on_removed(&self, id: ConversationId, users: &[String]) -> Result<(), HttpError> {
+        Ok(self.call(self.0.core.on_removed(&id.to_string(), users)).await?)
+    }
+
+    async fn on_device_deleted(&self, device: &str) -> Result<(), HttpError> {
+        Ok(self.call(self.0.core.on_device_deleted(device)).await?)
+    }
+
     async fn on_members_changed(&self, id: ConversationId) {
         if let Err(error) = self.prepare(id).await {
             tracing::debug!(conversation = %id, %error, "leaving the commit to the next sender");

@@ -24,6 +24,16 @@ pub(crate) trait Encryption: Send + Sync {
     /// Fails with `forbidden` unless this is the direct conversation with `peer`.
     async fn bind_direct(&self, conversation: ConversationId, peer: &str) -> Result<(), HttpError>;
 
+    /// Stops encrypting for members whom this user has removed.
+    async fn on_removed(
+        &self,
+        conversation: ConversationId,
+        users: &[String],
+    ) -> Result<(), HttpError>;
+
+    /// Stops encrypting for a device that this user has deleted.
+    async fn on_device_deleted(&self, device: &str) -> Result<(), HttpError>;
+
     /// Updates the MLS group. If that fails, the next sender does it.
     async fn on_members_changed(&self, conversation: ConversationId);
 

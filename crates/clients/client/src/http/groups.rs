@@ -92,6 +92,9 @@ impl Http {
         change: &ChangeMembers,
     ) -> Result<GroupPayload, HttpError> {
         let group = self.post(&format!("/v1/groups/{conversation}/members"), change).await?;
+        if let Some(encryption) = self.encryption_of(conversation) {
+            encryption.on_removed(conversation, &change.remove).await?;
+        }
         self.with_members(group, conversation.is_encrypted()).await
     }
 

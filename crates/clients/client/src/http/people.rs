@@ -125,7 +125,9 @@ impl Http {
     /// # Errors
     /// See [`HttpError`].
     pub async fn remove_device(&self, device: &str) -> Result<(), HttpError> {
-        self.request_empty(Method::DELETE, &format!("/v1/devices/{}", encode(device))).await
+        self.request_empty(Method::DELETE, &format!("/v1/devices/{}", encode(device))).await?;
+        let Some(encryption) = &self.encryption else { return Ok(()) };
+        encryption.on_device_deleted(device).await
     }
 
     /// Revokes all of the user's tokens so far, including the one in use.

@@ -22,7 +22,11 @@ impl Http {
         ban: &PutBan,
     ) -> Result<(), HttpError> {
         let path = format!("/v1/groups/{group}/bans/{}", encode(user));
-        self.request_raw(Method::PUT, &path, Some(json_body(ban))).await.map(drop)
+        self.request_raw(Method::PUT, &path, Some(json_body(ban))).await?;
+        match self.encryption_of(group).filter(|_| ban.kind == wire::change::RestrictionKind::Ban) {
+            Some(encryption) => encryption.on_removed(group, &[user.to_owned()]).await,
+            None => Ok(()),
+        }
     }
 
     /// Lifts a user's ban or mute. Succeeds if there is none.

@@ -8,27 +8,31 @@
 
 use mls_member::crypto::{HpkeKey, hmac, hpke_seal, random, verify_hmac};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use super::{Checked, DeviceView, PutIdentity, queue_import};
-use crate::bytes::{Bytes, from_json, parse_code, to_json};
+use super::{BackupStatus, Checked, DeviceView, queue_import};
+use crate::bytes::{Bytes, from_json, json, parse_code, to_json};
+use crate::contacts::Verifications;
 use crate::content::Attachment;
 use crate::context::encode;
 use crate::host::Error;
-use crate::keys::{KeyPair, RequestSecrets, Status};
+use crate::keys::{KeyPair, RequestSecrets};
 
 const APPROVAL_CODE_BYTES: usize = 10;
-pub(crate) const RECOVERY_CODE_BYTES: usize = 20;
 const KEY_BYTES: usize = 32;
 const REQUEST: &[u8] = b"hearth approval request v1";
 const GRANT: &[u8] = b"hearth approval grant v1";
-const RECOVERY: &[u8] = b"hearth recovery v1";
 
 /// The secrets that an approval or the recovery code reveals.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Grant {
     pub(crate) identity: KeyPair,
-    pub(crate) archive: Option<Attachment>,
+    /// The history, if release 0.2.0 has written the grant.
+    archive: Option<Attachment>,
+    /// The group that carries the backup.
+    pub(crate) backup: Option<String>,
+    /// The records of the [`Verifications`].
+    #[serde(default)]
+    pub(super) verified: Bytes,
 }
 
 /// A request whose code the user has entered.
@@ -39,7 +43,7 @@ pub(crate) struct Applicant {
 }
 
 impl Checked<'_> {
-    fn transcript(&self, label: &[u8], public_key: &[u8], device: &str) -> Vec<u8> {
+    pub(super) fn transcript(&self, label: &[u8], public_key: &[u8], device: &str) -> Vec<u8> {
         [label, public_key, self.context.user().as_bytes(), b"\0", device.as_bytes()].concat()
     }
 
@@ -63,7 +67,7 @@ impl Checked<'_> {
         let request = Bytes([key, tag].concat());
         if self.own_view().and_then(|it| it.request.as_ref()) != Some(&request) {
             let path = self.context.as_device(&self.context.device_path("approval"));
-            self.context.send("PUT", path, &json!({"request": request})).await?;
+            self.context.send("PUT", path, json!({"request": request})).await?;
         }
         Ok(())
     }
@@ -77,7 +81,7 @@ impl Checked<'_> {
         from_json(&key.open(GRANT, Some(&psk), sealed)?).filter(|grant| self.is_current(grant))
     }
 
-    fn is_current(&self, grant: &Grant) -> bool {
+    pub(super) fn is_current(&self, grant: &Grant) -> bool {
         self.view.identity_key.as_ref() == Some(&grant.identity.public)
     }
 
@@ -97,61 +101,39 @@ impl Checked<'_> {
         found.ok_or_else(|| Error::new("not_found", "no device is waiting with that code"))
     }
 
-    fn encode_grant(&self, archive: Option<Attachment>) -> Result<Vec<u8>, Error> {
-        Ok(to_json(&Grant { identity: self.keys.approved()?.clone(), archive }).into_bytes())
+    pub(super) async fn new_grant(&self, verified: Bytes) -> Result<Grant, Error> {
+        let backup = self.context.load::<BackupStatus>(BackupStatus::KEY).await?.group;
+        Ok(Grant { identity: self.keys.approved()?.clone(), archive: None, backup, verified })
     }
 
     /// Sends the identity key to a device, and returns its id.
-    pub(crate) async fn grant(
-        &self,
-        to: Applicant,
-        archive: Option<Attachment>,
-    ) -> Result<String, Error> {
-        let sealed = hpke_seal(&to.public_key, GRANT, Some(&to.psk), &self.encode_grant(archive)?)?;
+    pub(crate) async fn grant(&self, to: Applicant) -> Result<String, Error> {
+        let grant = to_json(&self.new_grant(self.verifications().await?).await?);
+        let sealed = hpke_seal(&to.public_key, GRANT, Some(&to.psk), grant.as_bytes())?;
         let path = self.context.as_device(&format!("/v1/devices/{}/approval", encode(&to.device)));
-        self.context.send("PUT", path, &json!({"grant": Bytes(sealed)})).await?;
+        self.context.send("PUT", path, json!({"grant": Bytes(sealed)})).await?;
         Ok(to.device)
     }
 
-    /// Returns the key and the PSK of a recovery code.
-    fn recovery_keys(&self, code: &[u8]) -> (HpkeKey, Vec<u8>) {
-        let derive = |purpose| hmac(code, &self.transcript(RECOVERY, &[], purpose));
-        (HpkeKey::derive(&derive("key")), derive("psk"))
-    }
-
-    /// Stores the identity key and an archive's key at the server, under a recovery code.
-    pub(crate) async fn store_recovery(
-        &self,
-        code: &[u8],
-        archive: Option<Attachment>,
-    ) -> Result<(), Error> {
-        let (key, psk) = self.recovery_keys(code);
-        let sealed = hpke_seal(&key.public, RECOVERY, Some(&psk), &self.encode_grant(archive)?)?;
-        let identity = self.keys.approved()?;
-        let recovery = Some(Bytes(identity.signer().sign_backup(&sealed)?));
-        let put = PutIdentity { identity_key: &identity.public, replaces: None, recovery };
-        self.context.send("PUT", self.context.as_device("/v1/identity"), &put).await.map(drop)
-    }
-
-    /// Returns the encrypted backup, and whether the published identity has signed it.
-    pub(super) fn backup(&self) -> (&[u8], bool) {
-        let identity_key = self.view.identity_key.as_deref().unwrap_or_default();
-        mls_member::verify_backup(identity_key, self.view.recovery.as_deref().unwrap_or_default())
-    }
-
-    /// Opens the backup, which approves this device unless the identity has since been replaced.
-    pub(crate) async fn recover(&mut self, code: &[u8]) -> Result<Grant, Error> {
-        let (key, psk) = self.recovery_keys(code);
-        let opened = key.open(RECOVERY, Some(&psk), self.backup().0);
-        let unknown = || Error::new("not_found", "the latest backup has another recovery code");
-        let grant: Grant = opened.and_then(|it| from_json(&it)).ok_or_else(unknown)?;
-        // An approved device no longer asks for the code, so the import must survive a crash.
+    /// Stores what a grant reveals. The identity comes last, because an approved device no longer
+    /// asks for the grant after a crash.
+    pub(super) async fn receive(&mut self, grant: &Grant, approves: bool) -> Result<(), Error> {
         queue_import(self.context, grant.archive.clone()).await?;
-        if self.keys.status != Status::Approved && self.is_current(&grant) {
-            self.adopt(grant.identity.clone()).await?;
-            self.check().await?;
-            self.refill_key_packages().await?;
+        if !approves {
+            return Ok(());
         }
-        Ok(grant)
+        let (key, records) = (grant.identity.backup_key(), grant.verified.clone());
+        self.context.store(Verifications::KEY, &Verifications { key, records }).await?;
+        if let Some(group) = &grant.backup {
+            let group = Some(group.clone());
+            let status = BackupStatus {
+                is_enabled: true,
+                group,
+                is_unread: true,
+                ..BackupStatus::default()
+            };
+            self.context.store(BackupStatus::KEY, &status).await?;
+        }
+        self.adopt(grant.identity.clone()).await
     }
 }

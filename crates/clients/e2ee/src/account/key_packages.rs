@@ -1,10 +1,9 @@
 //! Keeps key packages available at the server, with which others add this device to groups.
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::Checked;
-use crate::bytes::Bytes;
+use crate::bytes::{Bytes, json};
 use crate::host::Error;
 use crate::keys::Status;
 
@@ -70,7 +69,7 @@ impl Checked<'_> {
         };
         context.update(SECRETS, &add).await?;
         let body = json!({"key_packages": packages[..BATCH], "last_resort": packages[BATCH]});
-        context.send("PUT", path, &body).await?;
+        context.send("PUT", path, body).await?;
         self.keys.published_ms = now_ms;
         self.save().await
     }

@@ -1,10 +1,12 @@
 //! The user's own identity, and their decisions about the identities of others.
 
 use super::Device;
-use crate::account::{Account, Checked};
+use crate::account::{Account, BackupStatus, Checked};
 use crate::contacts::{Contact, Contacts, Trust, safety_number};
-use crate::host::{Error, Pending};
-use crate::keys::{KeyPair, Keys, Status};
+use crate::host::{Error, Job, Pending};
+use crate::keys::{KEYS, KeyPair, Keys, Status};
+
+const DELETED_DEVICES_MAX: usize = 64;
 
 impl Device {
     /// Checks the account with the server, and takes the next step: the first device of a user
@@ -14,7 +16,23 @@ impl Device {
         Box::pin(async move {
             let mut account = Checked::open(&self.context).await?;
             account.refill_key_packages().await?;
-            Ok(account.describe())
+            Ok(account.describe(&self.context.load(BackupStatus::KEY).await?))
+        })
+    }
+
+    /// Records that this user has deleted one of their devices. Nothing more is encrypted for it,
+    /// even if the server only pretends to have deleted it.
+    pub fn on_device_deleted<'a>(&'a self, device: &'a str) -> Pending<'a, ()> {
+        Box::pin(async move {
+            let add = |keys: &mut Keys| {
+                keys.deleted_devices.insert(0, device.to_owned());
+                keys.deleted_devices.truncate(DELETED_DEVICES_MAX);
+            };
+            if device == self.context.options.device {
+                Ok(())
+            } else {
+                self.context.update(KEYS, &add).await
+            }
         })
     }
 
@@ -77,10 +95,14 @@ impl Device {
                 }
                 change(contact);
                 contact.has_changed = false;
+                contact.decisions += 1;
             }
         };
         let mut contacts = Contacts::new(&self.context);
-        contacts.update(&[user], &decide).await?;
+        if contacts.update(&[user], &decide).await? {
+            self.context.host.schedule(Job::Account, 0);
+            self.context.host.schedule(Job::Backup, 0);
+        }
         Ok(matches(&contacts.get(user).await?))
     }
 }

@@ -10,7 +10,7 @@ use super::Replica;
 use super::plan::{Progress, Scope};
 use super::state::{PendingCommit, PostCommit};
 use crate::api::{GroupView, Position};
-use crate::bytes::{Bytes, random_id};
+use crate::bytes::{Bytes, json, random_id, to_json};
 use crate::contacts::Recipient;
 use crate::context::{jitter, parse_response};
 use crate::host::{Error, Pending};
@@ -38,8 +38,7 @@ impl Replica<'_> {
             if self.is_settled(scope).await? {
                 return Ok(());
             }
-            let adds_own_devices = scope == Scope::OwnDevices;
-            let mut progress = Progress { scope, adds_own_devices, ..Progress::default() };
+            let mut progress = Progress { scope, ..Progress::default() };
             let mut is_clock_checked = false;
             for _ in 0..STEPS_MAX {
                 // Valid key packages are refused too if the host's clock has been set since the
@@ -60,7 +59,7 @@ impl Replica<'_> {
     }
 
     /// Returns whether nothing in `scope` remains, as far as the stored state shows.
-    pub(super) async fn is_settled(&mut self, scope: Scope) -> Result<bool, Error> {
+    pub(crate) async fn is_settled(&mut self, scope: Scope) -> Result<bool, Error> {
         Ok(scope <= Scope::Send
             && self.state.pending.is_none()
             && self.state.reviewed_ver >= Some(self.state.members_ver)
@@ -92,6 +91,13 @@ impl Replica<'_> {
         if self.state.basis() > view.ver || self.state.ver < Some(view.ver) {
             return self.back_off(progress).await.map(|()| false);
         }
+        // An offline device whose epoch was lost cannot follow a commit, but it can use a Welcome.
+        if view.needs_reset && !std::mem::replace(&mut progress.has_reset, true) {
+            return match self.request_reset(view.generation).await {
+                Err(error) if error.is_transient && error.code != "rate_limited" => Err(error),
+                Ok(()) | Err(_) => Ok(false),
+            };
+        }
         // A member cannot commit its own removal, so it replaces its leaf.
         let is_in_group = self.has_current_leaf()
             && self.epoch() == Some((view.generation, view.mls_epoch))
@@ -111,6 +117,11 @@ impl Replica<'_> {
             None => self.create(&view, progress).await?,
         };
         self.propose(&view, commit).await.map(|()| false)
+    }
+
+    pub(crate) async fn request_reset(&self, generation: u64) -> Result<(), Error> {
+        let body = json!({"generation": generation});
+        self.context.try_send("POST", self.path("mls/reset"), body).await.map(drop)
     }
 
     async fn create(
@@ -174,16 +185,17 @@ impl Replica<'_> {
     /// Sends the pending commit and reads the log up to its outcome.
     async fn submit(&mut self, progress: &mut Progress) -> Result<(), Error> {
         let Some(pending) = &self.state.pending else { return Ok(()) };
-        let rejection = match self.context.send("POST", self.path("mls"), &pending.request).await {
-            Ok(ack) => {
-                self.pull(parse_response::<Position>(&ack)?.ver).await?;
-                // The log has normally consumed it. If not, the next review finds out why.
-                let is_missing = self.state.pending.take().is_some();
-                return if is_missing { self.back_off(progress).await } else { Ok(()) };
-            }
-            Err(error) if error.is_transient => return Err(error),
-            Err(error) => error,
-        };
+        let rejection =
+            match self.context.send("POST", self.path("mls"), to_json(&pending.request)).await {
+                Ok(ack) => {
+                    self.pull(parse_response::<Position>(&ack)?.ver).await?;
+                    // The log has normally consumed it. If not, the next review finds out why.
+                    let is_missing = self.state.pending.take().is_some();
+                    return if is_missing { self.back_off(progress).await } else { Ok(()) };
+                }
+                Err(error) if error.is_transient => return Err(error),
+                Err(error) => error,
+            };
         // An earlier attempt may have been accepted, if the server no longer remembers its id.
         let basis = self.state.basis();
         self.pull(0).await?;

@@ -4,13 +4,12 @@
 //! leaves are checked before anything is encrypted for them or accepted from them.
 
 use mls_member::Group;
-use serde_json::json;
 
 use super::Replica;
 use super::state::EpochState;
 use crate::account::key_packages::{SECRETS, Secret};
 use crate::api::Handshake;
-use crate::bytes::{Bytes, digest};
+use crate::bytes::{Bytes, digest, json};
 use crate::host::{Error, Job};
 
 /// Two running copies of a device replace each other's leaf, at most this often while idle.
@@ -90,7 +89,7 @@ impl Replica<'_> {
             "mls_epoch": commit.mls_epoch,
             "device_id": self.context.options.device,
         });
-        _ = self.context.try_send("POST", self.path("mls/unprocessable"), &report).await;
+        _ = self.context.try_send("POST", self.path("mls/unprocessable"), report).await;
     }
 
     pub(super) fn on_reset(&mut self, reset: &Handshake) {

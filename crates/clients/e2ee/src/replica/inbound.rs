@@ -264,6 +264,7 @@ impl Replica<'_> {
             && stored.sender == self.context.user()
             && device != self.context.options.device
         {
+            self.context.session().archives.insert(self.id.to_owned());
             queue_import(self.context, content.attachments.pop()).await?;
         }
         stored.reply_to = reply_to;

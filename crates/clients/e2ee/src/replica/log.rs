@@ -115,6 +115,7 @@ impl Replica<'_> {
         let ver = view.welcome_ver.unwrap_or(if has_leaf { 0 } else { view.ver });
         let look_back = if view.generation == 0 { LOOK_BACK } else { LOOK_BACK_AFTER_RESET };
         self.state.ver = Some(ver.saturating_sub(look_back));
+        self.state.start_ver = view.ver;
         self.state.unreported.insert(1, view.head_seq);
         self.settle_soon();
         Ok((view.ver, view.head_seq))
@@ -158,17 +159,11 @@ impl Replica<'_> {
     /// Checks whether applied changes were lost with a region or in a restore. If so, moves back
     /// to the last change that remains, and returns true.
     pub(super) async fn rewind_if_forked(&mut self) -> Result<bool, Error> {
-        let (Some(last @ 1..), Some(_)) = (self.state.ver, self.state.log_epoch) else {
-            return Ok(false);
-        };
-        if !self.is_lost(last).await? {
+        let at = self.state.position();
+        if at.ver == 0 || self.state.log_epoch.is_none() {
             return Ok(false);
         }
-        let (mut kept, mut lost) = (0, last);
-        while lost - kept > 1 {
-            let middle = kept.midpoint(lost);
-            *(if self.is_lost(middle).await? { &mut lost } else { &mut kept }) = middle;
-        }
+        let Some(kept) = self.last_kept(at).await? else { return Ok(false) };
         let (last_seq, removed) = self.messages.truncate(kept).await?;
         let state = &mut self.state;
         for own in removed.iter().filter(|it| it.sender == self.context.user()) {
@@ -187,6 +182,8 @@ impl Replica<'_> {
         state.recent.retain(|(seq, _)| *seq <= last_seq);
         state.reviewed_ver = None;
         state.members_ver = state.members_ver.min(kept);
+        state.start_ver = state.start_ver.min(kept);
+        state.imported_ver = state.imported_ver.min(kept);
         if state.commit_ver > kept {
             state.commit_ver = kept;
             self.group = None;
@@ -196,15 +193,42 @@ impl Replica<'_> {
         Ok(true)
     }
 
-    /// Returns whether the change that this device applied at `ver` is gone or has been replaced.
-    async fn is_lost(&self, ver: u64) -> Result<bool, Error> {
+    /// If the server has lost the position of another device, which this one has tried to reach,
+    /// returns the last `ver` that remains of that device's history.
+    pub(crate) async fn fork_point(&self, at: Position) -> Result<Option<u64>, Error> {
+        let own = self.state.position();
+        if own.ver == 0 || at.ver == 0 || (at.ver <= own.ver && at.epoch >= own.epoch) {
+            return Ok(None);
+        }
+        match self.last_kept(at).await {
+            Err(error) if error.is_gone() => Ok(None),
+            kept => kept,
+        }
+    }
+
+    /// Returns the `ver` of the last change up to this position that remains, if any was lost.
+    async fn last_kept(&self, at: Position) -> Result<Option<u64>, Error> {
+        if !self.is_lost(at).await? {
+            return Ok(None);
+        }
+        let (mut kept, mut lost) = (0, at.ver);
+        while lost - kept > 1 {
+            let ver = kept.midpoint(lost);
+            *(if self.is_lost(Position { ver, ..at }).await? { &mut lost } else { &mut kept }) =
+                ver;
+        }
+        Ok(Some(kept))
+    }
+
+    /// Returns whether the change at `ver` is gone, or has been replaced by one after `epoch`.
+    async fn is_lost(&self, Position { ver, epoch }: Position) -> Result<bool, Error> {
         // Only the home may report that a change does not exist, and it serves this request.
         if self.page(ver, 0, 1).await?.ver < ver {
             return Ok(true);
         }
         let page = self.page(ver - 1, ver, 1).await?;
         let mut positions = page.changes.iter().filter_map(Change::position);
-        Ok(positions.any(|at| at.ver == ver && Some(at.epoch) > self.state.log_epoch))
+        Ok(positions.any(|at| at.ver == ver && at.epoch > epoch))
     }
 
     fn apply(&mut self, at: Position, event: Event) -> Pending<'_, ()> {
@@ -230,6 +254,9 @@ impl Replica<'_> {
                 Event::Unreadable(report) => self.on_report(report).await?,
                 Event::Other => {}
             }
+            if self.context.session().archives.contains(self.id) {
+                self.context.host.schedule(Job::Import, 0);
+            }
             Ok(())
         })
     }
@@ -240,10 +267,12 @@ impl Replica<'_> {
         }
         for user in &update.removed {
             self.state.members.remove(user);
+            self.state.removed.remove(user);
             self.state.readers.remove(user);
             self.state.unreachable.remove(user);
         }
         for added in update.added {
+            self.state.removed.remove(&added.user_id);
             if self.add_member(&added.user_id) {
                 self.state.readers.entry(added.user_id).or_default().joined_seq =
                     self.state.last_seq;

@@ -116,9 +116,7 @@ impl Payload {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Chat,
-    /// The attachment is an archive for the user's other devices.
-    Transfer,
-    /// The message only keeps an archive from expiring, and omits its key.
+    /// The message belongs to the backup, and its content omits any file.
     Backup,
 }
 
@@ -140,7 +138,7 @@ impl Replica<'_> {
         // A retry needs no keys, so it also works for a user who has since been removed.
         let retried = self.earlier_attempt(first)?.map(|sent| sent.basis);
         if retried.is_none()
-            && let Some(obstacle) = self.make_ready(in_flight.is_some(), purpose).await?
+            && let Some(obstacle) = self.make_ready(in_flight.is_some()).await?
         {
             return Ok(obstacle);
         }
@@ -197,21 +195,13 @@ impl Replica<'_> {
     }
 
     /// Brings the group up to date, and checks its leaves. Returns why nothing can be encrypted.
-    async fn make_ready(
-        &mut self,
-        has_in_flight: bool,
-        purpose: Purpose,
-    ) -> Result<Option<Sealed>, Error> {
+    async fn make_ready(&mut self, has_in_flight: bool) -> Result<Option<Sealed>, Error> {
         // A report reads the log, which may reveal more to settle.
         self.report(0).await?;
         let absent = self.state.absent().len() as u64;
         let may_invite = absent > 0
             && self.context.has_elapsed(self.state.reviewed_ms, absent * INVITE_INTERVAL_MS);
-        let scope = match purpose {
-            Purpose::Transfer => Scope::OwnDevices,
-            Purpose::Chat if may_invite && self.class.is_direct => Scope::Members,
-            Purpose::Chat | Purpose::Backup => Scope::Send,
-        };
+        let scope = if may_invite && self.class.is_direct { Scope::Members } else { Scope::Send };
         if !self.is_settled(scope).await? {
             if has_in_flight {
                 return Ok(Some(Sealed::Drain));
@@ -229,9 +219,6 @@ impl Replica<'_> {
         self.report(0).await?;
         if !self.is_settled(Scope::Send).await? {
             return Err(Error::contended());
-        }
-        if purpose == Purpose::Transfer && self.state.present().len() > 1 {
-            return Err(Error::new("forbidden", "another user could read the archive"));
         }
         Ok(self.reason_to_wait().await?.map(Sealed::Waiting))
     }
@@ -285,12 +272,11 @@ impl Replica<'_> {
         &mut self,
         message: &Outgoing,
         predecessor: Option<String>,
-
         purpose: Purpose,
     ) -> Result<Bytes, Error> {
         let mut content = self.compose(message).await?;
-        content.archive = purpose != Purpose::Chat;
-        content.attachments.retain(|_| purpose != Purpose::Backup);
+        content.archive = purpose == Purpose::Backup;
+        content.attachments.retain(|_| !content.archive);
         let before = self.link(message, predecessor.as_deref());
         let (state, instance) = (&mut self.state, &self.context.instance);
         let concurrent = state.sent.iter().filter(|it| {

@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mls_member::{Commit, Group, KeyPackage};
 use serde::Deserialize;
-use serde_json::json;
 
 use super::Replica;
 use crate::api::{Entry, GroupView};
-use crate::bytes::Bytes;
+use crate::bytes::{Bytes, json};
 use crate::contacts::Recipient;
 use crate::context::parse_response;
 use crate::host::{Error, Notice};
@@ -27,8 +26,6 @@ pub(crate) enum Scope {
     Send,
     /// Like `Send`, but always compares the leaves with the members.
     Members,
-    /// Like `Members`, and also adds this user's other devices and removes the deleted ones.
-    OwnDevices,
 }
 
 /// A user id and a device id.
@@ -48,6 +45,8 @@ pub(super) struct Progress {
     pub(super) invalid: BTreeSet<Bytes>,
     /// The users about whom a warning has been given.
     pub(super) intruders: BTreeSet<String>,
+    /// Whether a reset has been requested.
+    pub(super) has_reset: bool,
     pub(super) rejections: u64,
     /// The rejections for which no other commit was the cause.
     pub(super) mismatches: u64,
@@ -77,8 +76,7 @@ impl Replica<'_> {
     ) -> Result<Vec<Recipient>, Error> {
         let is_unexplained = |leaf: &Recipient| !view.removes(&leaf.user, &leaf.device);
         // A failover may have lost the removal of any device.
-        let is_thorough =
-            view.needs_commit || progress.scope == Scope::OwnDevices || progress.mismatches > 0;
+        let is_thorough = view.needs_commit || progress.mismatches > 0;
         let mut suspects =
             if is_thorough { self.state.leaves.clone() } else { self.rejected().await? };
         // A deletion misses the conversations that its user's inbox does not list yet.
@@ -174,7 +172,7 @@ impl Replica<'_> {
             }
             let (path, body) = ("/v1/key-packages/claim".to_owned(), json!({"user_ids": users}));
             progress.claimed.extend(users.iter().cloned());
-            let claimed: Claimed = match self.context.try_send("POST", path, &body).await {
+            let claimed: Claimed = match self.context.try_send("POST", path, body).await {
                 // The sender is shown that these members cannot read.
                 Err(error) if error.code == "rate_limited" => continue,
                 response => parse_response(&response?)?,

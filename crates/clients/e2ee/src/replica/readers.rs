@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::Replica;
 use super::state::Edited;
 use crate::api::Report;
+use crate::bytes::json;
 use crate::host::{Error, Notice};
 use crate::messages::Stored;
 
@@ -216,7 +216,7 @@ impl Replica<'_> {
             "to_seq": to_seq,
             "withdrawn": withdrawn,
         });
-        self.context.send("POST", self.path("mls/unreadable"), &report).await?;
+        self.context.send("POST", self.path("mls/unreadable"), report).await?;
         // The server may drop a withdrawal, which must not be repeated then.
         if withdrawn && let Some(own) = self.state.readers.get_mut(self.context.user()) {
             own.unreadable.remove(from_seq, to_seq);

@@ -50,6 +50,15 @@ impl Replica<'_> {
         Ok(())
     }
 
+    /// Stops encrypting for members whose removal the server has acknowledged.
+    pub(crate) async fn exclude(&mut self, users: &[String]) -> Result<(), Error> {
+        let state = &mut self.state;
+        let members =
+            users.iter().filter(|it| state.members.contains(*it) && *it != self.context.user());
+        state.removed.extend(members.cloned());
+        self.save().await
+    }
+
     /// Records that the conversation is shown as the direct one with `peer`.
     pub(crate) async fn bind_peer(&mut self, peer: &str) -> Result<(), Error> {
         let is_new = self.class.is_direct && self.state.peer.is_none();
@@ -117,6 +126,7 @@ impl Replica<'_> {
     pub(super) async fn may_receive(&mut self, leaf: &Recipient) -> Result<bool, Error> {
         Ok(!self.is_deleted(leaf)
             && self.state.members.contains(&leaf.user)
+            && !self.state.removed.contains(&leaf.user)
             && self.contact(&leaf.user).await?.has_approved(leaf))
     }
 
@@ -157,10 +167,10 @@ impl Replica<'_> {
     }
 
     pub(super) fn is_deleted(&self, leaf: &Recipient) -> bool {
-        self.contacts
-            .listings
-            .get(&leaf.user)
-            .is_some_and(|it| it.deleted_devices.contains(&leaf.device))
+        let listing = self.contacts.listings.get(&leaf.user);
+        listing.is_some_and(|it| it.deleted_devices.contains(&leaf.device))
+            || (leaf.user == self.context.user()
+                && self.keys.deleted_devices.contains(&leaf.device))
     }
 
     pub(super) fn is_of_former_identity(&self, leaf: &Recipient) -> bool {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::api::Position;
 use crate::bytes::Bytes;
 use crate::contacts::Recipient;
 use crate::content::{Order, Plaintext};
@@ -20,7 +21,7 @@ pub(crate) struct State {
     /// The highest log epoch among the applied changes.
     pub(super) log_epoch: Option<u64>,
     /// The `seq` of the last applied message.
-    pub(super) last_seq: u64,
+    pub(crate) last_seq: u64,
     /// Whether the next message is the first after a fork, and may reuse a `seq`.
     pub(super) is_rewound: bool,
     /// The `seq` of the last message that this user has sent.
@@ -48,6 +49,9 @@ pub(crate) struct State {
     pub(super) peer: Option<String>,
     /// Whether the conversation was last shown as a direct one with somebody else.
     pub(super) is_disputed: bool,
+    /// The members whom this device has removed, until the log shows that.
+    #[serde(default)]
+    pub(super) removed: BTreeSet<String>,
     /// The `ver` of the last change to the members or the proposals.
     pub(super) members_ver: u64,
     /// The `ver` and the time at which the leaves last matched the members.
@@ -80,6 +84,16 @@ pub(crate) struct State {
     pub(super) readers: BTreeMap<String, Reader>,
     /// The stored messages after this one have yet to be compared with the server's history.
     pub(crate) unpruned_seq: Option<u64>,
+
+    /// The numbers of the segments that have changed since the backup last collected them.
+    #[serde(default)]
+    pub(crate) changed: Ranges,
+    /// The head of the log when this device first read it.
+    #[serde(default)]
+    pub(crate) start_ver: u64,
+    /// The position of the device whose `readers` this one has last imported.
+    #[serde(default)]
+    pub(crate) imported_ver: u64,
 }
 
 /// The part of the state that starts afresh in every MLS epoch.
@@ -152,6 +166,15 @@ pub(crate) struct Edited {
 }
 
 impl State {
+    pub(crate) fn position(&self) -> Position {
+        Position { ver: self.ver.unwrap_or_default(), epoch: self.log_epoch.unwrap_or_default() }
+    }
+
+    /// Returns whether this device has followed the log past a message.
+    pub(crate) fn has_received(&self, seq: u64, ver: u64) -> bool {
+        (1..ver).contains(&self.start_ver) && seq <= self.last_seq && !self.epoch.has_gap
+    }
+
     pub(super) fn add_missing(&mut self, id: u64) {
         self.missing.insert(0, id);
         self.missing.truncate(MISSING_MAX);

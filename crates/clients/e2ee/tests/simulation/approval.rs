@@ -1,23 +1,17 @@
-//! A user's own devices: approval, history transfer, backup and deletion.
+//! A user's own devices: approval, recovery and deletion.
 
 use hearth_e2ee::{Status, Trust, Wait};
 use mls_member::IdentityKey;
 use mls_member::crypto::{HpkeKey, hmac, hpke_seal};
 use serde_json::json;
 
-use crate::client::{Client, text};
+use crate::client::text;
 use crate::encoding::{Field, Name, base64};
 use crate::machine::Operation;
 use crate::rogue::Rogue;
 use crate::server::Kind::{Direct, Group};
 use crate::server::require;
 use crate::world::World;
-
-fn archive_group(world: &World, client: &Client) -> String {
-    let server = world.server();
-    let mut ids = server.inbox(&client.name.user).into_iter();
-    ids.find(|id| server.conversations[id].name == hearth_e2ee::ARCHIVE_NAME).unwrap()
-}
 
 #[test]
 fn an_approved_device_gets_the_history_and_keeps_the_safety_number() {
@@ -47,7 +41,7 @@ fn an_unapproved_device_neither_reads_nor_sends() {
 }
 
 #[test]
-fn a_stolen_token_is_listed_and_gets_no_message_backup_or_transfer() {
+fn a_stolen_token_is_listed_and_gets_no_message_or_backup() {
     let (world, id, [mut ann, _]) = World::with(Group, ["ann", "bob"]);
     world.server().is_lax = true;
     let mut thief = Rogue::new(&world, "ann", "thief");
@@ -55,20 +49,19 @@ fn a_stolen_token_is_listed_and_gets_no_message_backup_or_transfer() {
     ann.core.reset(&id).done();
     ann.send(&id, "secret");
     ann.core.back_up(None).done();
-    assert_eq!(ann.core.transfer_history().done(), 1);
     assert!(thief.read().is_empty());
     let listed = ann.core.account().done().devices.pop().unwrap();
     assert_eq!((&*listed.device, listed.is_approved), ("thief", false));
 }
 
 #[test]
-fn the_key_of_a_backup_reaches_no_device() {
+fn the_key_of_a_backup_is_in_no_message() {
     let (world, id, [mut ann]) = World::with(Group, ["ann"]);
     ann.send(&id, "secret");
     let mut approved = Rogue::thief(&world, Name::new("ann", "laptop"), &ann.copy());
     approved.publish();
     ann.core.back_up(None).done();
-    let key = base64(world.server().files.keys().next().unwrap());
+    let key = base64(&world.server().files.values().next().unwrap().0);
     let [content] = approved.contents().try_into().unwrap();
     assert!(!content.to_string().contains(key.text()));
     assert!(!json!(world.server().transcript).to_string().contains(key.text()));
@@ -86,39 +79,6 @@ fn only_the_recovery_code_opens_a_backup() {
     assert_eq!(laptop.core.restore(&code).done(), 1);
     laptop.send(&id, "back");
     assert_eq!(laptop.read(&id), ["secret", "back"]);
-}
-
-#[test]
-fn a_transfer_reaches_only_approved_devices() {
-    let (world, id, [mut ann]) = World::with(Group, ["ann"]);
-    let code = ann.core.back_up(None).done();
-    ann.send(&id, "secret");
-    ann.core.transfer_history().done();
-    let mut laptop = world.sign_in("ann", "laptop");
-    laptop.core.restore(&code).done();
-    assert_eq!(laptop.read(&id), ["<not_for_device>"]);
-    let mut rogues = ["ann", "eve"].map(|user| Rogue::new(&world, user, "rogue"));
-    rogues.iter_mut().for_each(|rogue| rogue.intrude(&archive_group(&world, &ann)));
-    ann.core.transfer_history().done();
-    laptop.idle();
-    assert_eq!(laptop.read(&id), ["secret"]);
-    assert!(rogues.iter_mut().all(|rogue| rogue.read().is_empty()));
-}
-
-#[test]
-fn a_transfer_fails_if_the_server_adds_a_member_to_its_group() {
-    let (world, id, [mut ann]) = World::with(Group, ["ann"]);
-    ann.send(&id, "secret");
-    ann.core.transfer_history().done();
-    let mut eve = Rogue::member(&world, &archive_group(&world, &ann), "eve");
-    let mut lie = Some(json!({"members": [{"user_id": "ann"}]}));
-    world.tamper(move |path, response| {
-        if let Some(lie) = lie.take_if(|_| path.starts_with("/v1/groups/")) {
-            *response = Ok(lie);
-        }
-    });
-    assert_eq!(ann.core.transfer_history().error_code(), "forbidden");
-    assert!(eve.read().is_empty());
 }
 
 #[test]

@@ -203,7 +203,7 @@ impl Client {
                     self.acknowledged.push(sent);
                 }
                 Err(error) if error.is_transient => {}
-                Err(error) => rejected.entry(error.code).or_default().push(message),
+                Err(error) => rejected.entry(error.code.clone()).or_default().push(message),
             }
         }
         let mut outcome = Ok(());

@@ -72,6 +72,7 @@ fn simulate(seed: u64, settings: Settings, counts: &mut Counts) {
     (0..settings.steps).for_each(|_| run.step());
     run.finish();
     run.check();
+    run.check_backups();
 }
 
 struct Run<'a> {

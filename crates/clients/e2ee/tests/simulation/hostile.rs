@@ -41,7 +41,7 @@ fn a_hostile_server_reads_and_forges_nothing_unnoticed() {
 fn a_hostile_server_reads_and_forges_nothing_unnoticed_in_many_runs() {
     let counts = simulate(100);
     let outcomes =
-        ["read by an impostor after a warning", "shown: impostor with a warning", "transfer"];
+        ["read by an impostor after a warning", "shown: impostor with a warning", "backup"];
     for name in attacks::ALL.iter().map(|(name, _)| name).chain(&outcomes) {
         assert!(counts.of(name) > 0, "{name} did not occur");
     }
@@ -57,7 +57,7 @@ fn simulate(runs: u64) -> Counts {
             (0..STEPS).for_each(|_| run.step());
             (0..run.clients.len()).for_each(|client| run.check_store(client));
         }
-        run.attack_transfer();
+        run.attack_backup();
         run.check_secrecy();
         counts = run.counts;
     }

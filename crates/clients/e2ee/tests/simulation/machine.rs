@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 use hearth_e2ee::{Attachment, Bytes, Error, Guard, Host, Job, Notice, Pending, Request};
 use mls_member::crypto::random;
 
-use crate::encoding::Name;
+use crate::encoding::{Field, Name};
 use crate::random::Random;
 use crate::world::World;
 
@@ -85,7 +85,7 @@ fn counts_down(remaining: &mut usize) -> bool {
 }
 
 pub(crate) fn interrupted() -> Error {
-    Error { is_transient: true, ..Error::new("interrupted", "the outcome is unknown") }
+    Error::new("interrupted", "the outcome is unknown").transient(true)
 }
 
 impl Host for Machine {
@@ -102,16 +102,20 @@ impl Host for Machine {
         })
     }
 
-    fn upload(&self, archive: String) -> Pending<'_, Attachment> {
+    fn upload(&self, archive: String, key: Bytes) -> Pending<'_, Attachment> {
         self.call(1, |_| {
-            let (key, files) = (Bytes(random(32)), &mut self.world.server().files);
-            files.insert(key.clone(), archive);
-            Ok(Attachment { media_id: files.len().to_string(), key, ..Attachment::default() })
+            let media_id = crate::encoding::base64(&random(9)).text().to_owned();
+            self.world.server().files.insert(media_id.clone(), (key.clone(), archive));
+            Ok(Attachment { media_id, key, ..Attachment::default() })
         })
     }
 
     fn download(&self, archive: Attachment) -> Pending<'_, String> {
-        self.call(1, |_| Ok(self.world.server().files[&archive.key].clone()))
+        self.call(1, |_| {
+            let file = self.world.server().files.get(&archive.media_id).cloned();
+            let file = file.filter(|(key, _)| *key == archive.key);
+            Ok(file.ok_or_else(|| Error::new("not_found", "no such file"))?.1)
+        })
     }
 
     fn read(&self, key: String) -> Pending<'_, Option<String>> {
@@ -184,7 +188,7 @@ pub(crate) trait Operation<T>: Sized {
 
     #[track_caller]
     fn error_code(self) -> String {
-        self.attempt().map(drop).unwrap_err().code
+        self.attempt().map(drop).unwrap_err().code.clone()
     }
 }
 

@@ -20,6 +20,7 @@ mod world;
 mod approval;
 mod authenticity;
 mod availability;
+mod backup;
 mod disruption;
 mod limits;
 mod recipients;

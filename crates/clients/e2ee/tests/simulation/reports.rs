@@ -48,7 +48,6 @@ fn a_report_is_withdrawn_if_another_device_is_already_showing_the_message() {
     let (world, id, [mut ann, mut bob]) = World::with(Direct, ["ann", "bob"]);
     let code = bob.core.back_up(None).done();
     ann.send(&id, "hello");
-    bob.idle();
     assert_eq!(bob.read(&id), ["hello"]);
     let mut laptop = world.sign_in("bob", "laptop");
     laptop.core.restore(&code).done();

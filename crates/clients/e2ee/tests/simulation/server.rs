@@ -36,8 +36,8 @@ pub(crate) struct Server {
     pub(crate) now_ms: u64,
     pub(crate) directory: Directory,
     pub(crate) conversations: BTreeMap<String, Conversation>,
-    /// The archives by their keys, which models their encryption.
-    pub(crate) files: BTreeMap<Bytes, String>,
+    /// The key and the content of each upload, by its media id.
+    pub(crate) files: BTreeMap<String, (Bytes, String)>,
     /// The body of every request, whether or not it was accepted.
     pub(crate) transcript: Vec<Value>,
     /// Whether anybody may commit and send anything.
@@ -72,6 +72,13 @@ impl Server {
     pub(crate) fn inbox(&self, user: &str) -> Vec<String> {
         let joined = self.conversations.iter().filter(|(_, it)| it.members.contains_key(user));
         joined.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns the contents of the files that a message still refers to.
+    pub(crate) fn live_files(&self) -> impl Iterator<Item = &String> {
+        let messages = self.conversations.values().flat_map(|it| &it.messages);
+        messages
+            .filter_map(|it| Some(&self.files.get(it["attachments"][0]["media_id"].as_str()?)?.1))
     }
 
     pub(crate) fn delete_device(&mut self, name: &Name) {
@@ -120,8 +127,7 @@ impl Server {
             ("POST", ["key-packages", "claim"]) => Ok(self.directory.claim(body)),
             ("POST", ["identities", "query"]) => Ok(self.directory.query(body)),
             ("GET", ["inbox"]) => {
-                let entry =
-                    |id| json!({"conversation_id": id, "name": self.conversations[id].name});
+                let entry = |id: &String| self.conversations[id].inbox_row(id);
                 let ids = self.inbox(&by.user);
                 Ok(json!({"conversations": Value::from_iter(ids.iter().map(entry)), "next": null}))
             }
@@ -129,6 +135,10 @@ impl Server {
                 let id = self.create(Kind::Group, &[&by.user]);
                 self.at(&id).name = body["name"].clone();
                 Ok(json!({"conversation_id": id}))
+            }
+            ("DELETE", ["conversations", id, "messages", seq]) => {
+                self.at(id).delete(seq.parse().unwrap());
+                Ok(Value::Null)
             }
             ("POST", ["messages"]) => {
                 let path = format!("/v1/conversations/{}/messages", body["conversation_id"].text());
@@ -166,7 +176,15 @@ impl Server {
         match route[1..] {
             [] => Ok(it.list_members()),
             ["changes"] => Ok(it.changes(parameter(path, "after_ver"), limit)),
-            ["messages"] if body.is_null() => Ok(it.history(parameter(path, "after"), limit)),
+            ["messages"] if path.contains("?after=") => {
+                Ok(it.history(parameter(path, "after"), limit))
+            }
+            ["messages"] if body.is_null() => {
+                let end = parameter(path, "before")
+                    .checked_sub(1)
+                    .map_or(it.messages.len(), |seq| seq as usize);
+                Ok(it.history(end.saturating_sub(limit) as u64, limit.min(end)))
+            }
             ["messages"] => Ok(it.append_message(by, body)),
             ["messages", seq] => it.edit(by, seq.parse().unwrap(), body),
             ["mls"] if body.is_null() => Ok(it.view(by)),

@@ -97,18 +97,21 @@ impl Controller {
         }
     }
 
-    /// In an encrypted room, starts a task that ends when the archives that this device has
-    /// received are imported.
+    /// In an encrypted room, starts a task that ends when the backup is imported.
     pub(in super::super) fn import_history(&mut self) {
         if let Some(device) = self.model.room().and_then(|room| self.device_for(room.id)) {
             self.spawn_lines(async move { device.import_history().await.map(|()| Vec::new()) });
         }
     }
 
-    /// Even a short run must leave key packages, so that others can add this device.
-    pub(super) async fn finish_sign_in(&self) {
+    /// Even a short run must leave key packages, so that others can add this device, and must
+    /// back up its messages.
+    pub(super) async fn finish_background_work(&self) {
         if let Some(device) = self.client.device().filter(|_| self.keys.shown.is_none()) {
             _ = tokio::time::timeout(SIGN_IN_TIMEOUT, device.publish_key_packages()).await;
+        }
+        if let Some(device) = self.client.device() {
+            _ = tokio::time::timeout(SIGN_IN_TIMEOUT, device.sync_backup()).await;
         }
     }
 
@@ -158,7 +161,6 @@ impl Controller {
             KeyCommand::NewIdentity => self.spawn_lines(account::reset(device)),
             KeyCommand::ReinstateIdentity => self.spawn_lines(account::reinstate(device)),
             KeyCommand::Approve(code) => self.spawn_lines(account::approve(device, code)),
-            KeyCommand::Transfer => self.spawn_lines(account::transfer(device)),
             KeyCommand::Backup => self.spawn_lines(account::back_up(device)),
             KeyCommand::Restore(code) => self.spawn_lines(account::restore(device, code)),
         }

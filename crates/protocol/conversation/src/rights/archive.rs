@@ -4,18 +4,28 @@
 //! hide it, so an ordinary group must never become an archive either.
 
 use wire::change::Setting;
-use wire::command::{Actor, Refusal, UserCommand};
+use wire::command::{Actor, Amendment, Refusal, UserCommand};
+use wire::message::Message;
 use wire::person::without_padding;
 use wire::{ConversationId, ErrorCode};
 
 use super::forbidden;
 
 pub(crate) const NAME: &str = "hearth:archive";
+const PART_ID_PREFIX: &str = "hearth-backup-";
 
 /// Returns whether a new encrypted group with these properties is an archive.
 #[must_use]
 pub fn is_archive(name: &str, other_members: usize, settings: &[Setting]) -> bool {
     name == NAME && other_members == 0 && settings.is_empty()
+}
+
+/// Returns whether a message carries a part of a backup, and its own sender has deleted it.
+#[must_use]
+pub fn is_replaced_part(group: &ConversationId, message: &Message) -> bool {
+    group.is_encrypted()
+        && message.draft.client_msg_id.as_str().starts_with(PART_ID_PREFIX)
+        && message.revision.as_ref().is_some_and(|it| it.deleted && it.by == message.sender)
 }
 
 /// Rejects the archive's name for an encrypted group that is not being created as an archive.
@@ -27,12 +37,13 @@ pub(crate) fn check_name(group: &ConversationId, name: &str) -> Result<(), Refus
     Ok(())
 }
 
-/// Rejects a user's command that could share or rename their archive.
+/// Rejects a user's command that could share or rename their archive, or detach one of its files.
 pub(crate) fn check_command(actor: &Actor, command: &UserCommand) -> Result<(), Refusal> {
     let converts = matches!(command, UserCommand::Invite { .. } | UserCommand::ChangeSettings(_))
+        || matches!(command, UserCommand::Amend { amendment: Amendment::Edit(_), .. })
         || matches!(command, UserCommand::ChangeMembers { add, .. } if !add.is_empty());
     if converts && !actor.is_backend() {
-        return Err(forbidden("an archive of encrypted history cannot be shared or reconfigured"));
+        return Err(forbidden("an archive of encrypted history cannot be shared or changed"));
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 use super::reactions::{self, ReactionChange};
 use super::targets::{MessageMeta, Target};
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
-use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment, is_anonymized};
+use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment};
 use crate::moving::DecisionContext;
 use crate::projection::{LoadedMessage, RequiredMessage};
 use crate::redact::without_content;
@@ -48,9 +48,10 @@ impl Conversation {
         };
         let (seq, user) = match command {
             UserCommand::Send(draft) => {
-                let root = draft.thread?;
                 self.role_of(&actor.user)?;
-                return self.missing_root(root);
+                let first = self.first_attempt(&actor.user, draft);
+                let first = first.and_then(|it| self.missing_message(it.seq, None));
+                return first.or_else(|| self.missing_root(draft.thread?));
             }
             UserCommand::Amend { seq, amendment, .. } => match amendment {
                 Amendment::Edit(_) | Amendment::Delete => (*seq, None),
@@ -158,8 +159,16 @@ impl Conversation {
             Amendment::Delete | Amendment::React { .. } => false,
         };
         let fingerprint = fingerprint_of_amendment(seq, &amendment);
-        let may_differ = matches!(&amendment, Amendment::Edit(edit) if is_anonymized(&edit.draft));
-        let expected = (!may_differ).then_some(fingerprint);
+        let expected = if let Amendment::Edit(edit) = &amendment {
+            self.fingerprint_of_retry(&actor.user, &edit.draft, |draft| {
+                fingerprint_of_amendment(
+                    seq,
+                    &Amendment::Edit(Edit { draft: draft.clone(), ..edit.clone() }),
+                )
+            })
+        } else {
+            fingerprint
+        };
         if let Some(ack) = self.find_duplicate(context, actor, &client_msg_id, expected, stored)? {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }
@@ -219,13 +228,13 @@ impl Conversation {
     }
 
     /// Returns the acknowledgement of an earlier identical request with this `client_msg_id`, if
-    /// any. Fails if the id was used for a different request, unless `fingerprint` is `None`.
+    /// any. Fails if the id was used for a different request.
     pub(super) fn find_duplicate(
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
         client_msg_id: &ClientMsgId,
-        fingerprint: Option<u64>,
+        fingerprint: u64,
         stored: Option<&DedupeEntry>,
     ) -> Result<Option<Ack>, Refusal> {
         let stored = self.dedupe.find(&actor.user, client_msg_id).or(stored);
@@ -235,14 +244,41 @@ impl Conversation {
         if stored.seq == MlsRequest::LOST_SEQ {
             // The id may be used again for the same content with a new ciphertext.
             let lost = || Refusal::new(ErrorCode::MlsLost, "the MLS epoch was lost with a region");
-            return if fingerprint == Some(stored.fingerprint) { Err(lost()) } else { Ok(None) };
+            return if fingerprint == stored.fingerprint { Err(lost()) } else { Ok(None) };
         }
-        if fingerprint.is_some_and(|it| ![it, FORGOTTEN].contains(&stored.fingerprint)) {
+        if ![fingerprint, FORGOTTEN].contains(&stored.fingerprint) {
             let message = "this client_msg_id was used for another message";
             return Err(Refusal::new(ErrorCode::ClientMsgIdReused, message));
         }
         let DedupeEntry { seq, epoch, ts_ms, ver, .. } = *stored;
         Ok(Some(Ack { seq, epoch, ts_ms, duplicate: true, ver }))
+    }
+
+    /// Returns the fingerprint that an earlier attempt of this draft has. Edges replace the mention
+    /// of a user who has been erased since, so such a draft is compared with the stored message.
+    pub(super) fn fingerprint_of_retry(
+        &self,
+        sender: &UserId,
+        draft: &Draft,
+        hash: impl Fn(&Draft) -> u64,
+    ) -> u64 {
+        let Some(first) = self.first_attempt(sender, draft) else { return hash(draft) };
+        let Some(Target { meta: Some(sent), .. }) = self.targets.get(first.seq) else {
+            return hash(draft);
+        };
+        let mut original = draft.clone();
+        let mentions = original.mentions.iter_mut().zip(&sent.message.draft.mentions);
+        mentions
+            .filter(|(user, _)| user.is_erased())
+            .for_each(|(user, sent)| user.clone_from(sent));
+        let is_retry = [first.fingerprint, sent.fingerprint].contains(&hash(&original));
+        if is_retry { first.fingerprint } else { hash(draft) }
+    }
+
+    /// Returns the recent request with the same id as a draft that mentions an erased user.
+    fn first_attempt(&self, sender: &UserId, draft: &Draft) -> Option<&DedupeEntry> {
+        draft.mentions.iter().find(|user| user.is_erased())?;
+        self.dedupe.find(sender, &draft.client_msg_id)
     }
 
     /// Returns the number of the next reply in a thread, for a sender who sees the messages from

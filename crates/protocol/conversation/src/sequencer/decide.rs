@@ -18,7 +18,7 @@ use super::directory::EntryNote;
 use super::reactions::Removal;
 use super::settings::check_name;
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
-use crate::dedupe::{DedupeEntry, Preload, PreloadedPage, fingerprint, is_anonymized};
+use crate::dedupe::{DedupeEntry, Preload, PreloadedPage, fingerprint};
 use crate::moving::DecisionContext;
 use crate::rights::{self, Action, archive};
 use crate::roles::MembershipRequest;
@@ -315,7 +315,7 @@ impl Conversation {
         }
         check_draft(&draft)?;
         let require_current_epoch = super::mls::take_epoch_requirement(&mut draft.body);
-        let expected = (!is_anonymized(&draft)).then(|| fingerprint(&draft));
+        let expected = self.fingerprint_of_retry(&actor.user, &draft, fingerprint);
         let duplicate =
             self.find_duplicate(context, actor, &draft.client_msg_id, expected, stored)?;
         if let Some(ack) = duplicate {

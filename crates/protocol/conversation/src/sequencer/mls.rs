@@ -287,8 +287,7 @@ impl Conversation {
         events: impl FnOnce(MlsRequest) -> Result<Vec<Event>, Refusal>,
     ) -> Result<MlsDecision, Refusal> {
         let fingerprint = xxh3_64(content);
-        let first =
-            self.find_duplicate(context, actor, &client_msg_id, Some(fingerprint), stored)?;
+        let first = self.find_duplicate(context, actor, &client_msg_id, fingerprint, stored)?;
         if let Some(ack) = first {
             return Ok(self.decision(context, Vec::new(), Answer::Ack(ack)));
         }

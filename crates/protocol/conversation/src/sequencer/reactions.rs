@@ -168,7 +168,7 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         let fingerprint = fingerprint_of_removal(seq, emoji, &of);
         if let Some(ack) =
-            self.find_duplicate(context, actor, &client_msg_id, Some(fingerprint), stored)?
+            self.find_duplicate(context, actor, &client_msg_id, fingerprint, stored)?
         {
             return Ok(Decision::AlreadyApplied(Outcome::Ack(ack)));
         }

@@ -214,6 +214,10 @@ pub struct MlsGroupResponse {
     /// the leaves and make a commit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_commit: bool,
+    /// Whether the server was restored since the last commit. A member should reset the group,
+    /// because an offline device may be in an epoch that no longer exists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub needs_reset: bool,
     /// The GroupInfo of the current epoch. Absent in epoch 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub group_info: Option<Base64>,

@@ -149,4 +149,23 @@ impl UserId {
     pub fn is_hook(&self) -> bool {
         self.0.starts_with(Self::HOOK_PREFIX)
     }
+
+    /// Returns the id of a webhook that this user creates: `nonce`, followed by the 32-bit
+    /// [FNV-1a](https://datatracker.ietf.org/doc/draft-eastlake-fnv/) hash of it and this id.
+    #[must_use]
+    pub fn hook_id(&self, nonce: &str) -> String {
+        let mix = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        format!("{nonce}{:08x}", nonce.bytes().chain(self.0.bytes()).fold(0x811c_9dc5, mix))
+    }
+
+    /// Returns whether this is one of the sorted `users`, or a webhook that one of them has created.
+    /// The id of a webhook from release 0.2.0 has no hash of its creator.
+    #[must_use]
+    pub fn acts_for_any(&self, users: &[Self]) -> bool {
+        let is_their_hook = |id: &str| {
+            id.get(..16).is_some_and(|nonce| users.iter().any(|user| user.hook_id(nonce) == id))
+        };
+        users.binary_search(self).is_ok()
+            || self.0.strip_prefix(Self::HOOK_PREFIX).is_some_and(is_their_hook)
+    }
 }

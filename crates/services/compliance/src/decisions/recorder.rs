@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
+use conversation::rights::archive::is_replaced_part;
 use futures_util::TryFutureExt as _;
 use futures_util::future::{try_join, try_join_all};
 use parking_lot::Mutex;
@@ -128,7 +129,7 @@ async fn replaying_era(shared: &Shared, tenant: &TenantId) -> Result<Option<Era>
     if progress.lease.is_none() || progress.restored_ms >= due_ms {
         return Ok(None);
     }
-    let last = store::restore::last(&*shared.context.store, super::zone_of(shared, tenant)?.id);
+    let last = store::restore::last(&*shared.context.store, shared.zone_of(tenant)?.id);
     Ok(Some(last.await.map_err(Blocked::from)?.era))
 }
 
@@ -162,6 +163,8 @@ fn without_author(change: &Change) -> Option<Decision> {
 /// Returns the author of a change that a restore must not undo.
 fn decided_by(change: &Change) -> Option<&UserId> {
     let by = match &change.event {
+        // A restore loses the part that has replaced it.
+        Event::Revised(it) if is_replaced_part(&change.conversation, &it.message) => None,
         Event::Revised(it) => it.message.revision.as_ref().map(|it| &it.by),
         Event::SettingsChanged(it) => {
             it.settings.iter().find_map(settings::of_group).map(|_| &it.by)

@@ -41,10 +41,7 @@ export const de = {
   wrongApprovalCode: "Keines deiner Geräte wartet mit diesem Code.",
   approvedDevice: (name) => `${name} ist freigegeben und erhält deine früheren Nachrichten.`,
   approvedWithoutHistory: (name) =>
-    `${name} ist freigegeben, aber deine früheren Nachrichten ließen sich nicht übertragen.`,
-  missingHistory: "Fehlen Nachrichten auf einem anderen Gerät?",
-  transfer: "Verlauf an meine freigegebenen Geräte senden",
-  transferred: "Der Verlauf wurde gesendet.",
+    `${name} ist freigegeben, aber deine früheren Nachrichten sind dort noch nicht angekommen.`,
 
   // Recovery
   backup: "Sicherung",
@@ -54,7 +51,7 @@ export const de = {
   storageRefused:
     "Dieser Browser hat dauerhaften Speicher abgelehnt und kann deine Schlüssel löschen.",
   backupHint:
-    "Ein Wiederherstellungscode gibt ein neues Gerät frei, wenn du kein anderes hast, und stellt deine bisherigen Nachrichten wieder her. Spätere Nachrichten brauchen einen neuen Code.",
+    "Ein Wiederherstellungscode gibt ein neues Gerät frei, wenn du kein anderes hast. Deine Geräte sichern dafür laufend deine Nachrichten und Verifizierungen.",
   replacesCode: "Ein neuer Code ersetzt deinen bisherigen.",
   keepCode:
     "Bewahre diesen Code sicher auf und gib ihn niemandem. Er wird nur einmal angezeigt, und niemand kann ihn für dich wiederherstellen.",
@@ -63,6 +60,8 @@ export const de = {
   restored: "Die Sicherung wurde wiederhergestellt.",
   restoredEarlier:
     "Die Nachrichten wurden wiederhergestellt. Dieser Code gehört zu deinen früheren Schlüsseln, deshalb braucht das Gerät noch eine Freigabe.",
+  restoredInPart:
+    "Teile der Sicherung fehlen, deshalb bleiben manche Nachrichten vielleicht unlesbar. Sie kehren zurück, wenn ein anderes deiner Geräte sie noch hat.",
   wrongRecoveryCode: "Das ist nicht dein neuester Wiederherstellungscode.",
   lastDevice:
     "Dies ist dein einziges freigegebenes Gerät. Wenn du dich abmeldest, verlierst du alle verschlüsselten Nachrichten, die kein Wiederherstellungscode abdeckt.",

@@ -39,10 +39,7 @@ export const en = {
   wrongApprovalCode: "None of your devices is waiting with this code.",
   approvedDevice: (name: string) => `${name} is approved, and receives your earlier messages.`,
   approvedWithoutHistory: (name: string) =>
-    `${name} is approved, but your earlier messages could not be sent to it.`,
-  missingHistory: "Are messages missing on another device?",
-  transfer: "Send history to my approved devices",
-  transferred: "The history was sent.",
+    `${name} is approved, but your earlier messages have not reached it yet.`,
 
   // Recovery
   backup: "Backup",
@@ -51,7 +48,7 @@ export const en = {
   noBackup: "Without a recovery code, you lose these messages if you lose your devices.",
   storageRefused: "This browser has refused permanent storage, and may delete your keys.",
   backupHint:
-    "A recovery code approves a new device when you have no other, and restores your messages up to now. Later messages need a new code.",
+    "A recovery code approves a new device when you have no other. Your devices keep your messages and verifications backed up for it.",
   replacesCode: "A new code replaces your previous one.",
   keepCode:
     "Keep this code in a safe place, and never give it to anybody. It is shown only once, and nobody can recover it for you.",
@@ -60,6 +57,8 @@ export const en = {
   restored: "The backup was restored.",
   restoredEarlier:
     "The messages were restored. This code is from before your keys were replaced, so this device still needs approval.",
+  restoredInPart:
+    "Parts of the backup are missing, so some messages may stay unreadable. They return if another of your devices still has them.",
   wrongRecoveryCode: "This is not your latest recovery code.",
   lastDevice:
     "This is your only approved device. If you sign out, you lose every encrypted message that no recovery code covers.",

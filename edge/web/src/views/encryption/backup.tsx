@@ -16,6 +16,9 @@ import { Dialog, show } from "../controls/dialog.tsx";
 import { Form } from "../controls/form.tsx";
 import { Code, CodeField } from "./code.tsx";
 
+/** A sign-out waits this long for the last messages to be backed up. */
+const BACKUP_TIMEOUT_MS = 10_000;
+
 export const isReminderDismissed = storedSignal(scoped("no-backup"), false);
 
 const isStorageRefused = signal(false);
@@ -94,7 +97,11 @@ export function RestoreBackup() {
   const [outcome, setOutcome] = useState<"restored" | "restoredEarlier">();
   const restore = async ({ code = "" }: Record<string, string>) => {
     setOutcome(undefined);
-    const texts = { not_found: te.wrongRecoveryCode, bad_request: te.wrongRecoveryCode };
+    const texts = {
+      not_found: te.wrongRecoveryCode,
+      bad_request: te.wrongRecoveryCode,
+      backup_incomplete: te.restoredInPart,
+    };
     await (await loadEncryption()).restoreBackup(code).catch(explain(texts));
     setOutcome((await readKeys()).status === "approved" ? "restored" : "restoredEarlier");
   };
@@ -111,6 +118,12 @@ export function SignOut() {
   const isLast =
     data?.status === "approved" &&
     !data.devices.some(({ device, isApproved }) => isApproved && device !== deviceId());
+  const leave = async () => {
+    const backedUp = loadEncryption().then((encryption) => encryption.syncBackup());
+    const timeout = new Promise((resolve) => setTimeout(resolve, BACKUP_TIMEOUT_MS));
+    await Promise.all([disablePush(), Promise.race([backedUp.catch(() => {}), timeout])]);
+    await signOut();
+  };
   return (
     <Dialog title={t.signOut}>
       {isLast && (
@@ -121,7 +134,7 @@ export function SignOut() {
           <CreateBackup />
         </div>
       )}
-      <Form action={t.signOut} onSubmit={() => disablePush().then(signOut)}>
+      <Form action={t.signOut} onSubmit={leave}>
         <p>{te.signOutWarning}</p>
       </Form>
     </Dialog>

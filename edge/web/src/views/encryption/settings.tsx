@@ -108,11 +108,6 @@ function Recover({ isOffered }: { isOffered: boolean }) {
 }
 
 function Approved({ account: { devices } }: { account: Account }) {
-  const [isSent, setSent] = useState(false);
-  const transfer = async () => {
-    await (await loadEncryption()).transferHistory();
-    setSent(true);
-  };
   return (
     <>
       <section>
@@ -134,14 +129,6 @@ function Approved({ account: { devices } }: { account: Account }) {
           ))}
         </ul>
         {devices.length > 1 && <p class="hint">{te.unknownDevice}</p>}
-        {devices.filter(({ isApproved }) => isApproved).length > 1 && (
-          <details>
-            <summary>{te.missingHistory}</summary>
-            <Form action={te.transfer} onSubmit={transfer}>
-              {isSent && <p role="alert">{te.transferred}</p>}
-            </Form>
-          </details>
-        )}
       </section>
       <Approve />
       <section>

@@ -7,6 +7,7 @@ const TABLE = "values";
 export class IndexedDbKeyStore implements KeyStore {
   readonly #name: string;
   #database: Promise<IDBDatabase> | undefined;
+  #isDeleted = false;
 
   /** `account` must be unique per user and tenant. The database is named `hearth-keys:ACCOUNT`. */
   constructor(account: string) {
@@ -40,8 +41,16 @@ export class IndexedDbKeyStore implements KeyStore {
     mode: IDBTransactionMode,
     makeRequests: (table: IDBObjectStore) => Requests,
   ): Promise<Requests> {
-    this.#database ??= this.#open();
-    const transaction = (await this.#database).transaction(TABLE, mode, { durability: "strict" });
+    const begin = async () => {
+      this.#database ??= this.#open();
+      return (await this.#database).transaction(TABLE, mode, { durability: "strict" });
+    };
+    const transaction = await begin().catch((error) => {
+      // A browser closes connections by itself, for example while a tab is in the background.
+      if (this.#isDeleted) throw error;
+      this.#database = undefined;
+      return begin();
+    });
     const requests = makeRequests(transaction.objectStore(TABLE));
     transaction.commit();
     return new Promise((resolve, reject) => {
@@ -61,7 +70,10 @@ export class IndexedDbKeyStore implements KeyStore {
       request.onsuccess = () => {
         // The database is not reopened after it was deleted, so that work in progress cannot write
         // keys or plaintext after a sign-out.
-        request.result.onversionchange = () => request.result.close();
+        request.result.onversionchange = () => {
+          this.#isDeleted = true;
+          request.result.close();
+        };
         resolve(request.result);
       };
     });

@@ -1,6 +1,6 @@
 //! Events of devices, users and the server. An event returns `None` if it does not apply.
 
-use hearth_e2ee::Status;
+use hearth_e2ee::{ARCHIVE_NAME, Status};
 
 use super::Run;
 use crate::client::Client;
@@ -23,6 +23,7 @@ pub(super) const HARMLESS: &[(&str, Event)] = &[
     }),
     ("event: erasure", |run, client| run.erase(client)),
     ("event: deleted message", |run, _| run.delete_message()),
+    ("event: deleted part of a backup", |run, _| run.delete_part()),
     ("event: takeover", |run, _| {
         run.world.server().at(&run.random.pick(&run.ids)).epoch += 1;
         Some(())
@@ -177,6 +178,16 @@ impl Run<'_> {
         let conversation = server.at(&self.ids[self.random.pick(&[0, 2])]);
         let seq = conversation.messages.iter().nth_back(self.random.below(8))?["seq"].as_u64()?;
         conversation.delete(seq);
+        Some(())
+    }
+
+    fn delete_part(&mut self) -> Option<()> {
+        let mut server = self.world.server();
+        let mut archives = server.conversations.values_mut().filter(|it| it.name == ARCHIVE_NAME);
+        let archive = archives.nth(self.random.below(2))?;
+        let mut parts = archive.messages.iter().filter(|it| it["deleted"] != true);
+        let seq = parts.nth_back(self.random.below(2))?["seq"].as_u64()?;
+        archive.delete(seq);
         Some(())
     }
 

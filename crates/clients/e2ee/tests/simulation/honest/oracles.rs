@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::Run;
 use crate::client::{Client, Encrypted};
 use crate::encoding::Field;
+use crate::machine::Operation;
 use crate::server::Conversation;
 
 /// The texts that any device of a user has shown.
@@ -47,6 +48,28 @@ impl Run<'_> {
             });
         }
         outcomes.into_iter().for_each(|outcome| self.counts.add(outcome));
+    }
+
+    /// Checks that the uploads end, and that a user's devices can then all read the same messages.
+    pub(super) fn check_backups(&mut self) {
+        self.clients.iter().for_each(|client| _ = client.core.back_up(None).done());
+        let mut uploads = Vec::new();
+        for _ in 0..6 {
+            self.world.pass(60_000);
+            self.clients.iter_mut().for_each(Client::idle);
+            uploads.push(self.world.server().files.len());
+        }
+        assert_eq!(uploads[4], uploads[5], "the uploads do not end: {uploads:?}");
+        let mut histories = BTreeMap::new();
+        for client in 0..self.clients.len() {
+            for id in self.conversations_of(client) {
+                let client = &mut self.clients[client];
+                let mut texts = client.read(&id);
+                texts.retain(|text| !text.starts_with('<'));
+                let other = histories.insert((client.name.user.clone(), id), texts.clone());
+                assert_eq!(other.as_ref().unwrap_or(&texts), &texts, "{:?}", client.name);
+            }
+        }
     }
 
     fn check_alarms(&self, client: &Client) {

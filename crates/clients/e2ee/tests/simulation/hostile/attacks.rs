@@ -243,15 +243,15 @@ impl Run {
         Some(())
     }
 
-    pub(super) fn attack_transfer(&mut self) {
+    pub(super) fn attack_backup(&mut self) {
         self.restore_directory();
         let conversations = self.world.server().conversations.clone();
         let (id, _) = conversations.iter().find(|(_, it)| it.name == ARCHIVE_NAME).unwrap();
         for rogue in &mut self.rogues {
             _ = rogue.join(id);
         }
-        if self.clients[0].core.transfer_history().attempt().is_ok() {
-            self.counts.add("transfer");
+        if self.clients[0].core.back_up(None).attempt().is_ok() {
+            self.counts.add("backup");
         }
     }
 }

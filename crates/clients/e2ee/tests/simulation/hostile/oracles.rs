@@ -28,6 +28,8 @@ pub(super) struct Oracles {
 
 struct Confirmation {
     client: usize,
+    /// The device of the same user on which it was made.
+    made_on: usize,
     contact: Participant,
     /// The number of messages that the client had encrypted.
     encrypted: usize,
@@ -85,9 +87,12 @@ impl Run {
         self.clients[client].participant(&self.oracles.reference, user)
     }
 
-    pub(super) fn record_confirmation(&mut self, client: usize, contact: Participant) {
-        let encrypted = self.clients[client].encrypted.len();
-        self.oracles.confirmations.push(Confirmation { client, contact, encrypted });
+    pub(super) fn record_confirmation(&mut self, made_on: usize, contact: Participant) {
+        let is_own = |it: &(usize, &Client)| it.1.name.user == self.clients[made_on].name.user;
+        for (client, device) in self.clients.iter().enumerate().filter(is_own) {
+            let (contact, encrypted) = (contact.clone(), device.encrypted.len());
+            self.oracles.confirmations.push(Confirmation { client, made_on, contact, encrypted });
+        }
     }
 
     /// Lets every rogue try to decrypt every ciphertext, including those that were never appended.
@@ -118,12 +123,10 @@ impl Run {
         assert_ne!(shown.safety_number, genuine.safety_number, "an impostor has the true number");
         let mut confirmations = self.oracles.confirmations(client, &rogue.user);
         confirmations.retain(|it| it.encrypted <= number);
-        let confirmed = confirmations.last().map(|it| &it.contact.safety_number);
-        assert!(confirmed.is_some() || genuine.trust != Trust::Verified, "no confirmation");
-        assert!(
-            confirmed == Some(&shown.safety_number) || shown.trust == Trust::Changed,
-            "no warning"
-        );
+        let latest = BTreeMap::from_iter(confirmations.iter().map(|it| (it.made_on, &it.contact)));
+        assert!(!latest.is_empty() || genuine.trust != Trust::Verified, "no confirmation");
+        let is_confirmed = latest.values().any(|it| it.safety_number == shown.safety_number);
+        assert!(is_confirmed || shown.trust == Trust::Changed, "no warning");
         "read by an impostor after a warning"
     }
 
@@ -151,11 +154,11 @@ impl Run {
         let (Shown { conversation, seq, opened, .. }, sent) = (shown, origin.first());
         assert_eq!(author(shown), self.clients[origin.client].name, "wrong author");
         assert_eq!(*conversation, sent.conversation, "wrong conversation");
-        let reader = &self.clients[client].name;
-        assert!(
-            origin.attempts.values().any(|it| recipient(it, reader).is_some()),
-            "hidden reader"
-        );
+        // The approved devices of a user share their backup.
+        let user = &self.clients[client].name.user;
+        let mut readers = self.clients.iter().map(|it| &it.name).filter(|it| it.user == *user);
+        let is_listed = |reader| origin.attempts.values().any(|it| recipient(it, reader).is_some());
+        assert!(readers.any(is_listed), "hidden reader");
         if opened.recovered {
             return "shown: marked as recovered";
         }

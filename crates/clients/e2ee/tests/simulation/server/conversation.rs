@@ -90,6 +90,12 @@ impl Conversation {
         page
     }
 
+    pub(super) fn inbox_row(&self, id: &str) -> Value {
+        let last = self.log.iter().rfind(|it| it["type"].text().starts_with("message."));
+        let message_ver = last.map(|it| &it["payload"]["ver"]);
+        json!({"conversation_id": id, "name": self.name, "head_seq": self.messages.len(), "message_ver": message_ver})
+    }
+
     pub(super) fn list_members(&self) -> Value {
         let members: Value = self.members.keys().map(|user| json!({"user_id": user})).collect();
         json!({"members": members, "members_next": null})
@@ -133,6 +139,7 @@ impl Conversation {
             "device_id": by.device,
             "client_msg_id": body["client_msg_id"],
             "ciphertext": body["ciphertext"],
+            "attachments": body["attachments"].list(),
             "reply_to": body["reply_to"],
             "thread": body["thread"],
             "recovered": body["recovered"] == true,
@@ -234,5 +241,6 @@ impl Conversation {
 
 fn clear(message: &mut Value) {
     message["ciphertext"] = Value::Null;
+    message["attachments"] = json!([]);
     message["deleted"] = json!(true);
 }

@@ -21,6 +21,7 @@ pub(crate) struct Group {
     pub(crate) info: Value,
     pub(crate) seats: BTreeMap<Name, Seat>,
     pub(crate) needs_commit: bool,
+    pub(crate) needs_reset: bool,
     pub(super) last_addition: Position,
     /// The commits of the three accepted epochs, newest first.
     commits: Vec<Position>,
@@ -74,6 +75,7 @@ impl Conversation {
             "devices": Value::from_iter(group.seats.keys().map(Name::to_json)),
             "proposals": Value::from_iter(leaving.map(|(name, _)| name.to_json())),
             "needs_commit": group.needs_commit,
+            "needs_reset": group.needs_reset,
         })
     }
 
@@ -98,6 +100,7 @@ impl Conversation {
         let welcomed: Value = welcomed.map(|(name, _)| name.to_json()).collect();
         self.group = Group {
             needs_commit: self.group.needs_commit && header.is_external_commit(),
+            needs_reset: false,
             id: header.group_id,
             generation: self.group.generation,
             mls_epoch: header.epoch + 1,

@@ -331,3 +331,15 @@ fn a_tenant_can_limit_the_edit_window() {
         "the edit window does not apply to deletions"
     );
 }
+
+#[test]
+fn a_retry_may_differ_only_in_the_mention_of_a_user_who_was_erased_since() {
+    let (mut group, mut log) = (group(), Vec::new());
+    let mut send = |body, mention| {
+        let draft = Draft { mentions: vec![user(mention)], ..draft("m", body) };
+        run_logged(&mut group, &mut log, "ann", UserCommand::Send(draft).into())
+    };
+    send("hello", "bob");
+    assert!(ack(&send("hello", "erased:")).duplicate);
+    assert_eq!(code(send("other", "erased:")), ErrorCode::ClientMsgIdReused);
+}
