@@ -91,3 +91,27 @@ async fn logins_work_after_the_restore_of_a_decision_from_the_future() {
     let ann = User::with_token(root.edge, token.as_str().unwrap().to_owned());
     assert_eq!(ann.status("GET", "/v1/inbox", Value::Null).await, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn a_backup_from_the_future_does_not_bring_back_a_deleted_message() {
+    let (mut mesh, folder) = (Mesh::for_load("one-region"), tempfile::tempdir().unwrap());
+    let url = folder.path().to_str().unwrap();
+    let group = admin(&mesh).group(&[]).await;
+    let seq = admin(&mesh).send(&group, "secret").await;
+    mesh.restart_with_clock("+1d");
+    back_up(&mesh, url);
+
+    mesh.restart_with_clock("+0");
+    admin(&mesh).unsend(&group, seq).await;
+    let mirror = folder.path().join("eu/ledger/decisions.z1/demo");
+    eventually("the mirrored deletion", || async { fs::read_dir(&mirror).ok()?.next() })
+        .await
+        .unwrap();
+    mesh.kill_9();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", url]);
+    mesh.start();
+    let history = admin(&mesh).get(&format!("/v1/conversations/{group}/messages")).await;
+    assert_eq!(history["messages"][0]["deleted"], true);
+}

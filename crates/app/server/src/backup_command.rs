@@ -348,7 +348,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
         let later = repeated.get(&summary.zone).cloned().unwrap_or_default();
         summary.repeated.clone_from(&later.repeated);
         summary.warnings.extend(warnings_about(&later, options.skip.is_some()));
-        if skip_decisions_since.is_some_and(|since_ms| since_ms < backup.manifest().as_of_ms()) {
+        if skip_decisions_since.is_some_and(|since_ms| since_ms < backup.as_of_ms()) {
             let warning = "it is newer than --skip-decisions-since, and the decisions that it \
                            contains stay in force: choose an older one with --backup";
             summary.warnings.push(warning.to_owned());

@@ -139,8 +139,8 @@ pub async fn merge_ledgers(zone: &ZoneAccess) -> anyhow::Result<()> {
 /// Fails if a mirrored decision that a restore of this backup needs is damaged.
 pub(crate) async fn verify(backup: &Backup) -> anyhow::Result<()> {
     let mut decisions = Decisions::default();
-    decisions.read_mirror(&backup.repository, backup.manifest().as_of_ms()).await?;
-    decisions.check(&backup.repository, backup.manifest().as_of_ms())
+    decisions.read_mirror(&backup.repository, backup.as_of_ms()).await?;
+    decisions.check(&backup.repository, backup.as_of_ms())
 }
 
 impl Decisions {
@@ -215,7 +215,7 @@ impl Decisions {
         erasures: &BTreeMap<String, Bytes>,
         skip: Option<&Skip>,
     ) -> anyhow::Result<(BTreeMap<String, Bytes>, Later)> {
-        let (id, backup_ms) = (zone.zone.id, backup.manifest().as_of_ms());
+        let (id, backup_ms) = (zone.zone.id, backup.as_of_ms());
         // The marker must be the latest one, even if this machine's clock is behind.
         let times = self.objects.keys().filter_map(|key| time_of(key));
         let restored_ms = unix_ms().max(times.fold(backup_ms, u64::max) + 1);

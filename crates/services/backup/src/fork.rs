@@ -112,7 +112,7 @@ pub(crate) async fn prepare(
     if let Some(original) = &original {
         read_missing(original, &mut erasures).await?;
     }
-    let as_of_ms = backup.manifest().as_of_ms();
+    let as_of_ms = backup.as_of_ms();
     let decisions =
         Box::pin(Decisions::read(zone, &backup.repository, as_of_ms, original.as_ref())).await?;
     ensure!(

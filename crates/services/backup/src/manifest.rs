@@ -298,6 +298,14 @@ pub struct Backup {
 }
 
 impl Backup {
+    /// Returns the time from which a restore repeats decisions. If the backup has a future date, its
+    /// clock was ahead, and only an earlier backup can tell which decisions it has.
+    #[must_use]
+    pub fn as_of_ms(&self) -> u64 {
+        let latest_ms = tasks::clock::unix_ms() + compliance::decisions::OVERLAP_MS;
+        self.chain.iter().map(Manifest::as_of_ms).rfind(|ms| *ms <= latest_ms).unwrap_or_default()
+    }
+
     /// Opens a backup, by default the newest, and verifies its whole chain.
     ///
     /// # Errors

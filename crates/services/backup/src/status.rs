@@ -73,7 +73,10 @@ pub(crate) async fn record_backup(zone: &ZoneAccess, backup: &Backup) -> Result<
     let at = |n| Position { epoch: Epoch(0), slot: Slot(n) };
     write(&*zone.raw, &zone.zone, &backup.chain[0].id, at(length)).await?;
     if backup.manifest().missing.is_empty() {
-        write(&*zone.raw, &zone.zone, LAST_BACKUP, at(seconds)).await?;
+        // A mark never falls, and a future date would silence the alert for old backups.
+        let last = retry(|| read(&*zone.raw, &zone.zone, LAST_BACKUP)).await?;
+        let epoch = Epoch(last.epoch.0 + u64::from(last.slot.0 > seconds));
+        write(&*zone.raw, &zone.zone, LAST_BACKUP, Position { epoch, slot: Slot(seconds) }).await?;
         set_gauge(&zone.zone, seconds);
     }
     Ok(())
