@@ -94,6 +94,8 @@ struct Model {
     /// The groups whose messages expire after a second. They get no new ones.
     expiring: BTreeSet<String>,
     deleted: BTreeSet<Message>,
+    /// Whether the direct conversations have them, so that they never become cold history.
+    has_future_dates: bool,
 }
 
 struct Operator {
@@ -222,6 +224,7 @@ impl Operator {
                 self.mesh.restart_with_clock(offset);
                 // A message with a future date would delay the expiry of its group (known issue 430).
                 self.send_in(1..2).await;
+                self.model.has_future_dates = offset.starts_with('+');
                 self.back_up();
                 self.mesh.restart_with_clock("+0");
             }
@@ -232,8 +235,9 @@ impl Operator {
     /// Moves the messages in one of the user's conversations to cold history.
     async fn archive(&mut self, user: &str) {
         let mut ids = self.conversations[user].to_vec();
+        ids.truncate(if self.model.has_future_dates { 1 } else { 2 });
         ids.retain(|id| !self.model.expiring.contains(id));
-        let id = ids.choose(&mut self.rng).unwrap();
+        let Some(id) = ids.choose(&mut self.rng) else { return };
         fill(&self.officer(), id, &vec![FILLER; MESSAGES]).await;
         self.purge().await;
         assert!(
