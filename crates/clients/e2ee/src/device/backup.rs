@@ -25,7 +25,7 @@ use crate::bytes::{Bytes, format_code, parse_code, random_id};
 use crate::content::{Attachment, Outgoing};
 use crate::host::{Error, Guard, Pending};
 use crate::keys::{KeyPair, Keys};
-use crate::messages::conversations;
+use crate::messages::{conversations, segment_keys};
 use crate::replica::Purpose;
 
 /// The lock of the backup. It is the first in the order of locks.
@@ -36,7 +36,7 @@ const BACKUP_LOCK: &str = "importing";
 pub struct Approval {
     /// The id of the approved device.
     pub device: String,
-    /// The reason that the backup, from which it reads the history, is not up to date.
+    /// The reason that the backup, from which it reads the history, lacks this device's messages.
     pub history_error: Option<Error>,
 }
 
@@ -115,7 +115,10 @@ impl Device {
     pub fn approve<'a>(&'a self, code: &'a str) -> Pending<'a, Approval> {
         Box::pin(async move {
             let applicant = Checked::open(&self.context).await?.applicant(code)?;
-            let history_error = self.back_up_now(false).await.err();
+            let mut history_error = self.back_up_now(false).await.err();
+            if segment_keys(&self.context).await?.is_empty() {
+                history_error = None;
+            }
             let device = Checked::open(&self.context).await?.grant(applicant).await?;
             if let Some(group) = self.context.load::<BackupStatus>(BackupStatus::KEY).await?.group {
                 // It only wakes the new device, which joins its groups sooner.
