@@ -17,7 +17,7 @@ const plainClient = {
     order: "pre",
     handler: (source, importer) =>
       source.endsWith("../index.ts") &&
-      ["src/mls/", "src/drafts/"].some((path) =>
+      ["src/mls/", "src/drafts/", "src/state/"].some((path) =>
         importer.startsWith(fileURLToPath(new URL(path, import.meta.url))),
       )
         ? { id: "@hearth/client", external: true }
@@ -32,6 +32,20 @@ const plainError = {
     order: "pre",
     handler: (source) =>
       source.endsWith("/error.ts") ? { id: "@hearth/client", external: true } : null,
+  },
+};
+
+/** The same for the state, so that an application has only one copy of it. */
+const plainState = {
+  name: "plain-state",
+  resolveId: {
+    order: "pre",
+    handler(source) {
+      const id = { "./index.ts": "@hearth/client", "./state/index.ts": "@hearth/client/state" }[
+        source
+      ];
+      return id ? { id, external: true } : null;
+    },
   },
 };
 
@@ -62,5 +76,21 @@ export default [
     entry: { index: "src/drafts/index.ts" },
     outDir: "dist/drafts",
     plugins: [plainClient],
+  },
+  {
+    ...shared,
+    entry: { index: "src/state/index.ts" },
+    outDir: "dist/state",
+    plugins: [plainClient],
+  },
+  {
+    ...shared,
+    entry: { index: "src/react.ts", element: "src/element.ts" },
+    outDir: "dist/react",
+    plugins: [plainState],
+    // React Server Components must not run hooks.
+    outputOptions: {
+      banner: ({ fileName }) => (/^index\.c?js$/.test(fileName) ? '"use client";' : ""),
+    },
   },
 ];

@@ -13,6 +13,7 @@ TOKEN_LIFETIME_S = 600
 DRAFT_INTERVAL_S = 0.1
 # A reader who arrives late, or has missed a draft, waits for the whole text.
 REPEAT_INTERVAL_S = 2
+MESSAGE_BYTES_MAX = 16384
 
 
 class HearthError(Exception):
@@ -70,11 +71,18 @@ class Hearth:
         return self.request("POST", "/v1/messages", message, user)
 
     def stream(self, conversation, client_msg_id, chunks):
-        """Shows a text while it is being generated, and then posts it as one message."""
+        """Shows a text while it is being generated, and then posts it."""
         text = shown = ""
         sent_at = repeated_at = 0
+        first_id, number = client_msg_id, 1
         for chunk in chunks:
             text += chunk
+            # A long text continues in further messages.
+            while len(text.encode()) > MESSAGE_BYTES_MAX:
+                head = text.encode()[:MESSAGE_BYTES_MAX].decode(errors="ignore")
+                self.send(conversation, client_msg_id, head)
+                text, shown, number = text[len(head) :], "", number + 1
+                client_msg_id = f"{first_id[-60:]}-{number}"
             now = time.monotonic()
             if now - sent_at < DRAFT_INTERVAL_S:
                 continue

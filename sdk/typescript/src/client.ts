@@ -11,9 +11,10 @@ import { type Failure, HearthError } from "./error.ts";
 import type { ClientEvent, EventOf, Events, State } from "./events.ts";
 import { Http } from "./http.ts";
 import { type Options, withDefaults } from "./options.ts";
-import { type SendOptions, Sends, type Sent } from "./sends.ts";
+import { newMessageId, type SendOptions, Sends, type Sent } from "./sends.ts";
 import { Service } from "./service.ts";
 import type { ClientParts } from "./session/receive.ts";
+import { guarded } from "./tokens.ts";
 import type { MessageContent, PresenceChoice } from "./types.gen.ts";
 import { deferred } from "./waiting.ts";
 
@@ -30,7 +31,8 @@ export class Client {
   readonly #service: Service;
 
   constructor(options: Options) {
-    const settings = withDefaults(options);
+    const stop = new AbortController();
+    const settings = withDefaults({ ...options, token: guarded(options.token, stop.signal) });
     const emitter = new Emitter(settings.eventMessages, () => this.#wake());
     this.#parts = {
       settings,
@@ -41,7 +43,7 @@ export class Client {
       presence: new Presence(),
     };
     this.http = new Http(settings);
-    this.#service = new Service(this.#parts, this.http);
+    this.#service = new Service(this.#parts, this.http, stop);
     this.on("outbox", () => this.#wake());
     this.on("rewound", ({ conversation, seq }) => this.#parts.receipts.rewind(conversation, seq));
     if (options.position) this.#parts.syncs.restore(options.position);
@@ -134,7 +136,8 @@ export class Client {
    */
   enqueue(operation: Operation, options?: SendOptions): Sent {
     const traceparent = options?.traceparent ?? operation.traceparent;
-    return this.#parts.sends.enqueue({ ...operation, traceparent }, options?.id);
+    const id = options?.id ?? newMessageId(this.#parts.settings.randomBytes);
+    return this.#parts.sends.enqueue({ ...operation, traceparent }, id);
   }
 
   /** The pending and failed entries, oldest first. Every change emits an `outbox` event. */
@@ -218,6 +221,24 @@ export class Client {
   unwatchPresence(users: readonly string[]): void {
     this.#parts.presence.unwatch(users);
     this.#wake();
+  }
+
+  /**
+   * Call it when a mobile application is no longer visible. The client sends what is in its outbox
+   * and disconnects, so that the user appears offline and gets push notifications.
+   */
+  background(): void {
+    this.#service.setBackground(true);
+  }
+
+  /** Ends `background`. The client reconnects at once, or checks that its connection still works. */
+  foreground(): void {
+    this.#service.setBackground(false);
+  }
+
+  /** Checks the connection and measures the edges again. A browser's client notices this itself. */
+  networkChanged(): void {
+    this.#service.onNetworkChange();
   }
 
   /**

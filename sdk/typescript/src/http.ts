@@ -78,7 +78,10 @@ export class Http {
     const deadline = now() + httpTimeoutMs + pollMs;
     const rotation = new Rotation(this.#settings);
     const target = targetOf(route, input);
-    const body = route === "/v1/groups" && method === "POST" ? withKey(input.body) : input.body;
+    const body =
+      route === "/v1/groups" && method === "POST"
+        ? withKey(input.body, this.#settings)
+        : input.body;
     let lastError: HearthError | undefined;
     for (;;) {
       let delayMs = rotation.nextBackoff(random());
@@ -132,9 +135,9 @@ function isFinal(error: HearthError, previous: HearthError | undefined): boolean
 }
 
 /** Adds the idempotency key to a new group, so that all attempts create the same one. */
-function withKey(body: unknown): unknown {
+function withKey(body: unknown, { randomBytes }: HttpOptions): unknown {
   const group = body as { client_group_id?: string | null };
-  return { ...group, client_group_id: group.client_group_id ?? newMessageId() };
+  return { ...group, client_group_id: group.client_group_id ?? newMessageId(randomBytes) };
 }
 
 function targetOf(route: string, { path = {}, query = {} }: Input): string {

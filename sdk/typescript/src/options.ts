@@ -9,7 +9,8 @@ import type { Store } from "./store.ts";
 /**
  * Returns an identity token. It is called before every connection and request, so it should cache
  * the token. `renew` requests a token that expires later, and `refused` means that an edge rejected
- * the last one. If it throws, the client calls it again later.
+ * the last one. If it throws, hangs or returns something other than a token, such as an error
+ * page, the client calls it again later.
  */
 export type TokenSource = (request: {
   reason: "connect" | "request" | "renew" | "refused";
@@ -60,6 +61,8 @@ export interface HttpOptions extends Partial<Bounds> {
   now?: () => number;
   /** Returns a random number between 0 and 1, used for jitter. */
   random?: () => number;
+  /** Returns unpredictable bytes for ids. Required without `crypto`, as in React Native. */
+  randomBytes?: (length: number) => Uint8Array;
   /** Can change or reject a response of `Http`. `@hearth/client/mls` uses it to verify some. */
   inspect?(exchange: Exchange): Promise<void>;
 }
@@ -87,7 +90,10 @@ export interface Options extends HttpOptions {
    * Unlimited by default. Intended for user interfaces that load history when it is displayed.
    */
   catchUpMessages?: number;
-  /** The transports to try at each edge, in order. The default is `websocket`, `sse`, `poll`. */
+  /**
+   * The transports to try at each edge, in order. The default is `websocket`, `sse`, `poll`, without
+   * `sse` if the runtime's `fetch` cannot stream.
+   */
   transports?: Transport[];
   /**
    * The positions that the application has already reached, by conversation. See `Client.follow`.
@@ -110,6 +116,8 @@ type Defaults = Bounds & Required<Pick<HttpOptions, "fetch" | "now" | "random">>
 /** Options with the defaults filled in. */
 export type Settings<Chosen = Options> = Chosen & Defaults;
 
+export const globalFetch: typeof fetch = (input, init) => fetch(input, init);
+
 /** The limits match those of the Rust SDK. */
 const DEFAULTS: Defaults = {
   outboxMessages: 1_024,
@@ -120,7 +128,7 @@ const DEFAULTS: Defaults = {
   silenceMaxMs: 8_000,
   stallMaxMs: 10_000,
   httpTimeoutMs: 30_000,
-  fetch: (input, init) => fetch(input, init),
+  fetch: globalFetch,
   now: () => performance.now(),
   random: Math.random,
 };

@@ -36,8 +36,9 @@ export interface Sent {
 }
 
 /** Returns a `client_msg_id` of 128 random bits. */
-export function newMessageId(): string {
-  const bytes = crypto.getRandomValues(new Uint8Array(16));
+export function newMessageId(randomBytes?: (length: number) => Uint8Array): string {
+  const bytes = randomBytes?.(16) ?? globalThis.crypto?.getRandomValues?.(new Uint8Array(16));
+  if (!bytes) throw new TypeError("this runtime needs the option `randomBytes`");
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
@@ -61,7 +62,7 @@ export class Sends {
     this.#restored = this.#restore();
   }
 
-  enqueue(operation: Operation, id: string = newMessageId()): Sent {
+  enqueue(operation: Operation, id: string): Sent {
     const queued = deferred();
     const acked = deferred<Ack>();
     this.#admit(id, operation, acked).then(queued.resolve, (error) => {

@@ -5,7 +5,7 @@ import { Rotation } from "./core/rotation.ts";
 import { asHearthError, type Failure, isPermanent, isTokenRejected } from "./error.ts";
 import type { Http } from "./http.ts";
 import { MEASURE_INTERVAL_MS, Nearest } from "./nearest.ts";
-import type { Transport } from "./options.ts";
+import { globalFetch, type Settings, type Transport } from "./options.ts";
 import { type Connection, dial, type Round } from "./session/dial.ts";
 import type { ClientParts } from "./session/receive.ts";
 import { Session } from "./session.ts";
@@ -35,7 +35,7 @@ const DELAY_MAX_MS = 60_000;
  */
 const STALL_DOUBLINGS_MAX = 3;
 /** After these events, a page's socket may have died silently. All of them reach `window`. */
-const WAKE_EVENTS = ["visibilitychange", "pageshow", "online", "offline"];
+const WAKE_EVENTS = ["visibilitychange", "pageshow", "offline"];
 
 export class Service {
   session: Session | undefined;
@@ -43,7 +43,10 @@ export class Service {
   readonly #http: Http;
   readonly #nearest: Nearest;
   readonly #rotation: Rotation;
-  readonly #stop = new AbortController();
+  readonly #stop: AbortController;
+  /** Ends the delay between two rounds. */
+  #delay = new AbortController();
+  #isInBackground = false;
   readonly #transports: Transport[];
   /** The index of the transport to try first. */
   #transport = 0;
@@ -58,24 +61,42 @@ export class Service {
   #stalls = 0;
   #failedOverAt: number | undefined;
 
-  constructor(parts: ClientParts, http: Http) {
+  constructor(parts: ClientParts, http: Http, stop: AbortController) {
+    this.#stop = stop;
     this.#parts = parts;
     this.#http = http;
     this.#createdAt = parts.settings.now();
-    this.#transports = parts.settings.transports ?? ["websocket", "sse", "poll"];
+    this.#transports = parts.settings.transports ?? usableTransports(parts.settings);
     this.#nearest = new Nearest(parts.settings);
     this.#rotation = new Rotation(parts.settings);
     const { signal } = this.#stop;
     for (const type of WAKE_EVENTS) {
       globalThis.addEventListener?.(type, () => this.session?.probe(), { signal });
     }
-    globalThis.addEventListener?.("online", () => this.#nearest.onNetworkChange(), { signal });
+    globalThis.addEventListener?.("online", () => this.onNetworkChange(), { signal });
+    parts.emitter.listen(({ type }) => {
+      if (type === "outbox" && this.#isInBackground) queueMicrotask(() => this.#checkIdle());
+    });
     parts.emitter.listen(({ type }) => type === "listed" && this.#lookUpStarts(signal));
     void this.#run(signal);
   }
 
+  setBackground(isInBackground: boolean): void {
+    this.#isInBackground = isInBackground;
+    this.#checkIdle();
+    this.session?.probe();
+  }
+
+  onNetworkChange(): void {
+    this.#nearest.onNetworkChange();
+    this.#rotation.resetBackoff();
+    this.#delay.abort();
+    this.session?.probe();
+  }
+
   close(error: Failure): Promise<void> {
     this.#stop.abort();
+    this.#delay.abort();
     this.session?.end("closed", error.message);
     this.#parts.emitter.update({ phase: "closed", behind: false, moving: undefined, error });
     return this.#parts.sends.close(error);
@@ -84,7 +105,23 @@ export class Service {
   async #run(signal: AbortSignal): Promise<void> {
     // The token source is never called from inside a constructor.
     await Promise.resolve();
-    while (!signal.aborted) await sleep(Math.min(await this.#round(), DELAY_MAX_MS), signal);
+    while (!signal.aborted) {
+      const delayMs = this.#isIdle ? DELAY_MAX_MS : await this.#round();
+      if (this.#isIdle) this.#parts.emitter.update({ phase: "offline", error: undefined });
+      this.#delay = new AbortController();
+      if (!signal.aborted) await sleep(Math.min(delayMs, DELAY_MAX_MS), this.#delay.signal);
+    }
+  }
+
+  /** Whether the application is in the background and has nothing left to send. */
+  get #isIdle(): boolean {
+    const { entries } = this.#parts.sends.outbox;
+    return this.#isInBackground && entries.every((it) => it.status === "failed" || it.waiting);
+  }
+
+  #checkIdle(): void {
+    if (this.#isIdle) this.session?.end("closed", "the application is in the background");
+    else this.#delay.abort();
   }
 
   /**
@@ -225,6 +262,7 @@ export class Service {
     });
     if (isRestored) emitter.emit({ type: "restored" });
     emitter.emit({ type: "connected", payload: hello });
+    this.#checkIdle();
   }
 
   /** Handles the end of a session. Returns the delay before the next round. */
@@ -233,7 +271,7 @@ export class Service {
     error: Failure,
   ): number {
     const { now, random, backoffMinMs } = this.#parts.settings;
-    const isStable = now() - startedAt >= STABLE_MIN_MS;
+    const isStable = now() - startedAt >= STABLE_MIN_MS || error.code === "closed";
     const isStalled = error.code === "home_unavailable";
     this.session = undefined;
     this.#unanswered = responded || error.code !== "unreachable" ? 0 : this.#unanswered + 1;
@@ -247,6 +285,7 @@ export class Service {
     const isLeaving = move && !move.alternatives.includes(edge);
     if (isLeaving || isStalled || !isStable) this.#rotation.avoid(edge, move?.alternatives);
     if (move) return move.at - now();
+    if (error.code === "closed") return 0;
     return isStable ? backoffMinMs * random() : this.#rotation.nextBackoff(random());
   }
 
@@ -279,4 +318,10 @@ export class Service {
     }
     this.#isLookingUp = false;
   }
+}
+
+/** React Native's `fetch` cannot stream a response, so an event stream would only time out. */
+function usableTransports({ fetch }: Settings): Transport[] {
+  const canStream = fetch !== globalFetch || "body" in Response.prototype;
+  return canStream ? ["websocket", "sse", "poll"] : ["websocket", "poll"];
 }

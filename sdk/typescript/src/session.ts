@@ -120,8 +120,7 @@ export class Session {
   end(code: Failure["code"], message: string): void {
     if (this.#stop.signal.aborted) return;
     const { sends, syncs, receipts, presence } = this.#parts;
-    // Flush the last receipts without waiting for their interval.
-    if (code === "closed") this.#send(...receipts.due(Number.MAX_VALUE));
+    if (code === "closed") this.#send(...receipts.flush(this.#parts.settings.now()));
     this.#stop.abort();
     this.#silence?.abort();
     clearTimeout(this.#timer);

@@ -109,9 +109,30 @@ test("the drafts of a reply in a thread have no text", async () => {
 
 test("a reply that fails withdraws its draft", async () => {
   const { http, sent } = writer();
-  const reply = streamReply(http, "c", slowly(["a", "b".repeat(20_000)], 150));
-  await expect(finish(reply)).rejects.toMatchObject({ code: "too_large" });
+  async function* failing() {
+    yield* slowly(["a"], 150);
+    throw new Error("the model is down");
+  }
+  await expect(finish(streamReply(http, "c", failing()))).rejects.toThrow("the model is down");
   expect(sent.map(({ state }) => state)).toEqual(["start", "start", "stop"]);
+});
+
+test.each(["あいうえお。", "😀"])(
+  "a long reply of %s continues in further messages",
+  async (word) => {
+    const { http, sent } = writer();
+    const chunks = Array.from({ length: 10 }, () => word.repeat(500));
+    await finish(streamReply(http, "c", slowly(chunks, 150)));
+    const bodies = sent.flatMap(({ body }) => body ?? []);
+    expect(bodies.join("")).toBe(chunks.join(""));
+    for (const body of bodies)
+      expect([Buffer.byteLength(body) <= 16_384, body.endsWith(word)]).toEqual([true, true]);
+  },
+);
+
+test("an endless reply is stopped", async () => {
+  const reply = streamReply(writer().http, "c", Array(99).fill("a".repeat(9_000)));
+  await expect(finish(reply)).rejects.toMatchObject({ code: "too_large" });
 });
 
 test("no draft is sent to an encrypted conversation, or accepted from one", async () => {

@@ -11,7 +11,7 @@ const HI = { body: "hi" };
 function offline(options: Partial<Options> = {}) {
   const client = new Client({
     edges: ["http://127.0.0.1:1"],
-    token: () => "",
+    token: () => "token",
     WebSocket,
     ...options,
   });

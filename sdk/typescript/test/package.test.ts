@@ -11,7 +11,7 @@ const DIST = new URL("../dist/", import.meta.url);
 const require = createRequire(import.meta.url);
 
 test.each([
-  ["the client", false, 17_000],
+  ["the client", false, 18_000],
   ["the HTTP fallback", true, 4_000],
 ])("%s, minified and gzipped, stays within its size budget", (part, isLazy, budgetBytes) => {
   const modules = readdirSync(DIST).filter((name) => name.endsWith(".js"));
@@ -42,15 +42,42 @@ test("the MLS code is a separate entry point within its own size budget", () => 
   expect(EncryptedClient.prototype).toBeInstanceOf(require("@hearth/client").Client);
 });
 
+test("the client with its state and hooks stays within its size budget", () => {
+  const files = ["index.js", "client.js", "fallback.js", "state/index.js", "react/index.js"];
+  const urls = [
+    ...files.map((name) => new URL(name, DIST)),
+    require.resolve("@preact/signals-core"),
+  ];
+  const minified = urls.map((url) => minifySync("a.js", readFileSync(url, "utf8")).code);
+  const bytes = minified.reduce((sum, code) => sum + gzipSync(code).length, 0);
+  console.info(`with state and hooks: ${bytes} bytes`);
+  expect(bytes).toBeLessThanOrEqual(40_000);
+});
+
+const hooks = require("@hearth/client/react");
+const View = () =>
+  [
+    hooks.useUnreadCount(),
+    hooks.useConnection().phase,
+    hooks.useConversation("c").isLoading,
+  ].join();
+
+test("a server renders the hooks' empty state, and does not connect", () => {
+  const { createElement } = require("react");
+  const props = { user: "ann", connect: expect.unreachable };
+  const page = createElement(hooks.ChatProvider, props, createElement(View));
+  expect(require("react-dom/server").renderToString(page)).toBe("0,connecting,true");
+});
+
 test("the CommonJS build finds the WebAssembly module", async () => {
   const { attachment } = await require("@hearth/client/mls").encryptFile(new File(["abc"], "a"));
   expect(attachment.bytes).toBe(3);
 });
 
-test("the CommonJS build has the same exports, and the package has no dependencies", () => {
+test("the CommonJS build has the same exports, and the package has one dependency", () => {
   expect(Object.keys(require("@hearth/client")).sort()).toEqual(Object.keys(source).sort());
   expect(require("@hearth/client/indexeddb")).toHaveProperty("IndexedDbStore");
-  expect(require("../package.json")).not.toHaveProperty("dependencies");
+  expect(Object.keys(require("../package.json").dependencies)).toEqual(["@preact/signals-core"]);
 });
 
 test("the README links only to files in the package", () => {

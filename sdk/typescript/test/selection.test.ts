@@ -52,7 +52,7 @@ function start(rttsMs: Record<string, number>, options: Partial<Options> = {}) {
     close() {}
   }
   const seeds = edges.slice(0, 1).map(({ url }) => url);
-  const client = new Client({ edges: seeds, token: () => "", fetch, WebSocket, ...options });
+  const client = new Client({ edges: seeds, token: () => "token", fetch, WebSocket, ...options });
   client.on("connected", ({ payload }) => mesh.sessions.push(payload.region));
   return { mesh, client, send: (body: string) => client.send("cnv_a", { body }) };
 }

@@ -299,9 +299,9 @@ test("the sender sees who cannot read a message, and a server can neither drop t
 test("encrypted messages stay readable after the browser has closed its databases", async ({
   chat,
 }) => {
-  const [user, other] = [chat.user("ines"), chat.user("omar")];
-  const omar = await chat.newDevice();
-  await omar.page.addInitScript(`
+  const [user, other] = [chat.user("ilka"), chat.user("odin")];
+  const odin = await chat.newDevice();
+  await odin.page.addInitScript(`
     const transaction = IDBDatabase.prototype.transaction;
     globalThis.databases = new Set();
     IDBDatabase.prototype.transaction = function (...args) {
@@ -309,14 +309,14 @@ test("encrypted messages stay readable after the browser has closed its database
       return transaction.apply(this, args);
     };
   `);
-  const ines = await chat.signIn(user);
-  await chat.signIn(other, undefined, { device: omar });
+  const ilka = await chat.signIn(user);
+  await chat.signIn(other, undefined, { device: odin });
   await publishedDevice(other);
-  await startEncryptedDirect(ines, "omar");
-  await ines.sendMessage("Before");
-  await omar.inboxRow("ines").click();
-  await expect(omar.bodies).toHaveText(["Before"]);
-  await omar.page.evaluate("databases.forEach((database) => database.close())");
-  await ines.sendMessage("After");
-  await expect(omar.bodies).toHaveText(["Before", "After"]);
+  await startEncryptedDirect(ilka, "odin");
+  await ilka.sendMessage("Before");
+  await odin.inboxRow("ilka").click();
+  await expect(odin.bodies).toHaveText(["Before"]);
+  await odin.page.evaluate("databases.forEach((database) => database.close())");
+  await ilka.sendMessage("After");
+  await expect(odin.bodies).toHaveText(["Before", "After"]);
 });

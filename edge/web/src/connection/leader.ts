@@ -35,9 +35,6 @@ export class Leader {
     this.client.on("*", (event) => this.post({ kind: "event", event }));
     this.client.on("presence", (event) => this.presence.set(event.payload.user_id, event));
     this.client.on("connected", () => this.presence.clear());
-    this.client.on("message", ({ conversation, payload }) =>
-      this.client.delivered(conversation, payload.seq),
-    );
   }
 
   serve(message: TabMessage): void {

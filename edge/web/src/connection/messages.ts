@@ -10,6 +10,7 @@ export type Method =
   | "discard"
   | "typing"
   | "read"
+  | "delivered"
   | "setPresence"
   | "watchPresence"
   | "unwatchPresence";

@@ -33,6 +33,7 @@ class HearthChat extends HTMLElement {
     threshold: THRESHOLDS,
   });
   #token: TokenFunction | null = null;
+  #hasHadToken = false;
   /** Identifies the latest call of the token function. Earlier results are dropped. */
   #tokenCall = 0;
   #port?: MessagePort;
@@ -53,6 +54,8 @@ class HearthChat extends HTMLElement {
 
   /** Another function for the same user keeps the session, and `null` ends it. */
   set token(token: TokenFunction | null | undefined) {
+    if (!this.#hasHadToken) clearTimeout(this.#loadTimer);
+    this.#hasHadToken = true;
     if (token === this.#token) return;
     this.#token = token ?? null;
     if (this.#token && this.#root.firstChild) {
@@ -82,6 +85,9 @@ class HearthChat extends HTMLElement {
       Reflect.deleteProperty(this, name);
       Reflect.set(this, name, value);
     }
+    // React drops a function that it cannot set as a property yet, but keeps it with the element.
+    const reactProps = Object.entries(this).find(([key]) => key.startsWith("__reactProps$"))?.[1];
+    if (!this.#hasHadToken && reactProps?.token) this.token = reactProps.token;
     this.#observer.observe(this);
     if (!this.#root.firstChild) this.#restart();
   }
@@ -113,6 +119,9 @@ class HearthChat extends HTMLElement {
       frame.onload = () => this.#openPort(frame);
       this.#root.append(frame);
       this.#expectAnswer(LOAD_TIMEOUT_MS);
+    } else if (this.isConnected && !this.#hasHadToken) {
+      const fail = () => this.#fail("token_failed", "the property `token` has not been set");
+      this.#loadTimer = window.setTimeout(fail, TOKEN_TIMEOUT_MS);
     }
     if (this.#unread) this.#setUnread(0, 0);
   }

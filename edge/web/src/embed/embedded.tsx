@@ -6,12 +6,11 @@ import { computed, effect, signal } from "@preact/signals";
 import { render } from "preact";
 import { state, tabs } from "../connection/session.ts";
 import { config, edgeUrls, refreshConfig } from "../identity/config.ts";
+import { chat, inbox } from "../model/chat.ts";
 import { open } from "../model/conversation.ts";
 import { isEncrypted } from "../model/encryption.ts";
-import * as inbox from "../model/inbox.ts";
-import { entries } from "../model/outbox.ts";
 import { coalesce, inBackground } from "../model/schedule.ts";
-import { start } from "../model/start.ts";
+import { onEvent, start } from "../model/start.ts";
 import { navigate, openId, paths } from "../route.ts";
 import { chooseLanguage, language, loadLanguage, t } from "../text/language.ts";
 import { App } from "../views/app.tsx";
@@ -104,6 +103,7 @@ async function signIn(): Promise<string> {
       const http = new Http({ edges: edgeUrls(), token: tokens.source });
       const [{ user_id }] = await Promise.all([http.get("/v1/users/me"), refreshConfig()]);
       if (config.value) return user_id;
+      report({ code: "unreachable", message: "the server's configuration cannot be read" });
     } catch (error) {
       signInError.value = error as Failure;
       // The element reports a failure of the token function itself.
@@ -116,7 +116,9 @@ async function signIn(): Promise<string> {
 }
 
 function protectUnsent(event: Event): void {
-  const pending = entries.value.filter(({ status }) => status === "queued" || status === "sending");
+  const pending = chat.outbox.value.filter(
+    ({ status }) => status === "queued" || status === "sending",
+  );
   if (pending.some(({ queuedAtMs }) => queuedAtMs < Date.now() - UNSENT_MS)) event.preventDefault();
 }
 
@@ -125,13 +127,22 @@ function report({ code, message }: Failure): void {
 }
 
 function reportErrors(): void {
-  state.subscribe(({ phase, error }) => phase === "closed" && error && report(error));
+  const phase = computed(() => state.value.phase);
+  phase.subscribe((now) => {
+    if ((now === "closed" || now === "offline") && state.value.error) report(state.value.error);
+  });
+  onEvent((event) => {
+    const error = event.type === "outbox" && event.entry.status === "failed" && event.entry.error;
+    // The host's own send check has made that decision.
+    if (error && error.code !== "message_refused") report(error);
+  });
   effect(() => {
     const id = onlyConversation.value && openId();
     if (!id) return;
     if (isEncrypted(id)) report({ code: "unsupported", message: "the conversation is encrypted" });
     else if (open(id).unavailable.value)
       report({ code: "not_found", message: "the user is not in such a conversation" });
+    else if (open(id).error.value) report(open(id).error.value as Failure);
   });
 }
 

@@ -4,6 +4,7 @@
 import { HearthError, type HistoryResponse, type MessagePayload } from "@hearth/client";
 import { Encryption, IndexedDbKeyStore, type Notice } from "@hearth/client/mls";
 import { isEncrypted } from "@hearth/client/mls/link";
+import { awaitsKeys, isEncryptedDirect } from "@hearth/client/state";
 import { signal } from "@preact/signals";
 import {
   deviceId,
@@ -18,12 +19,10 @@ import { isEmbedded } from "../embed/host.ts";
 import { readStored, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 
-export { isEncrypted };
+export { awaitsKeys, isEncrypted, isEncryptedDirect };
 
 /** With more users in one warning, the earliest are dropped. */
 const NEWCOMERS_MAX = 200;
-const BASE32 = "abcdefghijklmnopqrstuvwxyz234567";
-const KIND_DIRECT = 1;
 
 /** The users who have appeared in a conversation's group since the user last dismissed them. */
 export type Newcomers = "added" | "intruders";
@@ -50,12 +49,6 @@ export function loadEncryption(): Promise<Encryption> {
 /** An embedded page cannot store keys, so it must not become one of the user's devices. */
 export function isUnreadable(id: string): boolean {
   return isEmbedded && isEncrypted(id);
-}
-
-/** The kind is part of the id, like the encryption. See `ConversationId` in crates/protocol/wire. */
-export function isEncryptedDirect(id: string): boolean {
-  const digit = (index: number) => BASE32.indexOf(id.charAt("cnv_".length + index));
-  return isEncrypted(id) && (((digit(0) & 1) << 2) | (digit(1) >> 3)) === KIND_DIRECT;
 }
 
 /** Fails unless `id` is the encrypted conversation with `peer` and nobody else. */
@@ -96,11 +89,6 @@ export async function decryptPage(id: string, page: HistoryResponse): Promise<Hi
 /** Returns whether the core or its key store has failed, as opposed to a request. */
 export function isLocalFailure(error: unknown): boolean {
   return !(error instanceof HearthError) || error.code === "internal";
-}
-
-/** Returns whether a message has no text until keys have been loaded, approved or confirmed. */
-export function awaitsKeys(message?: MessagePayload): boolean {
-  return ["keys_unavailable", "not_approved", "unconfirmed"].includes(message?.body_kind ?? "");
 }
 
 /** Sends a read receipt over HTTP. An unapproved device sends none for encrypted messages. */

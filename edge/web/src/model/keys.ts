@@ -7,8 +7,9 @@ import { signal } from "@preact/signals";
 import { http, tabs } from "../connection/session.ts";
 import { isEmbedded } from "../embed/host.ts";
 import { storedSignal } from "../storage/local.ts";
+import { inbox } from "./chat.ts";
 import { loadEncryption } from "./encryption.ts";
-import * as inbox from "./inbox.ts";
+import { usesEncryption } from "./inbox.ts";
 import { inBackground } from "./schedule.ts";
 
 /** A device that has just created the identity publishes its keys within this time. */
@@ -35,7 +36,7 @@ export function apply(event: ClientEvent): void {
 }
 
 async function publish(): Promise<void> {
-  const isInUse = keys.value !== undefined || inbox.usesEncryption();
+  const isInUse = keys.value !== undefined || usesEncryption();
   if (!isInUse && (await http.get("/v1/limits")).e2ee === "off") return;
   (await loadEncryption()).refresh();
   if (wipedDevice.value) await removeWiped(wipedDevice.value);
@@ -63,5 +64,5 @@ async function replaceAbandoned(): Promise<void> {
 
 function isAbandoned({ status, hasBackup, devices }: Account): boolean {
   const isHeld = hasBackup || devices.some(({ isWaiting }) => !isWaiting);
-  return status === "unapproved" && !isHeld && !inbox.usesEncryption();
+  return status === "unapproved" && !isHeld && !usesEncryption();
 }

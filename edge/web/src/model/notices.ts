@@ -8,14 +8,13 @@ import { isOpen, paths } from "../route.ts";
 import { summaryOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
 import { chime, claimAlert, isQuietTime } from "./alerts.ts";
+import { inbox, threads } from "./chat.ts";
 import { isEncrypted, isUnreadable } from "./encryption.ts";
 import { focused, visible } from "./focus.ts";
-import * as inbox from "./inbox.ts";
 import { excerpt, loadNames, mentionsMe } from "./mentions.ts";
 import { availability, isBlocked, nameOf } from "./people.ts";
 import { notifySystem, replaceNotification } from "./push.ts";
 import { becomesTrue, coalesce, inBackground } from "./schedule.ts";
-import { isFollowing, readSeq } from "./threads.ts";
 
 export interface Toast {
   text: string;
@@ -59,7 +58,7 @@ async function notify({ conversation, payload }: EventOf<"message">): Promise<vo
   if (!row || payload.sender === me || isBlocked(payload.sender)) return;
   if (isUnreadable(conversation) || (onlyConversation.value && !isOpen(conversation))) return;
   const { seq, thread } = payload;
-  const cursor = thread ? readSeq(conversation, thread) : row.read_seq;
+  const cursor = thread ? threads.readSeq(conversation, thread) : row.read_seq;
   if (payload.seq <= Math.max(cursor, lastNotifiedSeq.get(conversation) ?? 0)) return;
   lastNotifiedSeq.set(conversation, payload.seq);
   const subscribed = inbox.notifyLevel(row) === "all" || mentionsMe(payload.mentions);
@@ -76,7 +75,8 @@ async function notify({ conversation, payload }: EventOf<"message">): Promise<vo
   awaitingNames.set(key, payload);
   const isForFollowers = thread && !inView && !mentionsMe(payload.mentions);
   if (isForFollowers) {
-    const isNews = () => isFollowing(conversation, thread) && readSeq(conversation, thread) < seq;
+    const isNews = () =>
+      threads.isFollowing(conversation, thread) && threads.readSeq(conversation, thread) < seq;
     if (!(await becomesTrue(isNews, FOLLOW_WAIT_MS))) return void awaitingNames.delete(key);
   }
   const [isClaimed] = await Promise.all([

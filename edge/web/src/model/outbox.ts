@@ -1,22 +1,17 @@
-// This tab's view of the SDK's outbox, so that the timeline can show pending operations.
+// Passes operations to the outbox of the leader tab.
 
-import type { ClientEvent, Operation, OutboxEntry } from "@hearth/client";
-import { computed, signal } from "@preact/signals";
+import type { Operation, OutboxEntry } from "@hearth/client";
+import { computed } from "@preact/signals";
 import { tabs } from "../connection/session.ts";
 import { isEmbedded } from "../embed/host.ts";
 import { t } from "../text/language.ts";
+import { chat, inbox } from "./chat.ts";
 import { bindDirect, isEncryptedDirect, wasBound } from "./encryption.ts";
-import * as inbox from "./inbox.ts";
 import { inBackground } from "./schedule.ts";
 
-/**
- * An ack may arrive before its change, so this many acknowledged entries are kept to avoid flicker.
- */
-const ACKED_MAX = 32;
-
-export const entries = signal<OutboxEntry[]>([]);
 export const pendingCount = computed(
-  () => entries.value.filter(({ status }) => status === "queued" || status === "sending").length,
+  () =>
+    chat.outbox.value.filter(({ status }) => status === "queued" || status === "sending").length,
 );
 
 let persistRequested = false;
@@ -37,19 +32,7 @@ export async function enqueue(operation: Operation, id?: string): Promise<void> 
 }
 
 export function failures(id: string): OutboxEntry[] {
-  return entries.value.filter(
+  return chat.outbox.value.filter(
     ({ conversation, status }) => conversation === id && status === "failed",
   );
-}
-
-export function apply(event: ClientEvent): void {
-  if (event.type === "rewound") entries.value = entries.value.filter(({ ack }) => !ack);
-  if (event.type !== "outbox") return;
-  const byId = new Map(entries.value.map((entry) => [entry.id, entry]));
-  const { id, status } = event.entry;
-  // The reason for a delay stays on display during the next attempt.
-  byId.set(id, status === "sending" ? { ...event.entry, error: byId.get(id)?.error } : event.entry);
-  const all = [...byId.values()].filter(({ status }) => status !== "discarded");
-  const old = all.filter(({ ack }) => ack).slice(0, -ACKED_MAX);
-  entries.value = all.filter((entry) => !old.includes(entry));
 }

@@ -1,14 +1,7 @@
-// Profiles, presence and blocks. Views request names one by one, and profiles are fetched in
+// Profiles and names. Views request names one by one, and profiles are fetched in
 // batches.
 
-import type {
-  ClientEvent,
-  MePayload,
-  PatchMe,
-  PresenceChoice,
-  PresencePayload,
-  UserPayload,
-} from "@hearth/client";
+import type { ClientEvent, MePayload, PatchMe, PresenceChoice, UserPayload } from "@hearth/client";
 import { computed, effect, type Signal, signal } from "@preact/signals";
 import { account, cache, http, me, online, scoped, tabs } from "../connection/session.ts";
 import { hasFeature } from "../identity/config.ts";
@@ -16,6 +9,7 @@ import { readStored, storedSignal, writeStored } from "../storage/local.ts";
 import { isolate, language, t } from "../text/language.ts";
 import { cleanName, distinguish, foldName, handleOf, isOpaque } from "../text/names.ts";
 import { formatShort } from "../text/time.ts";
+import { chat } from "./chat.ts";
 import { idle } from "./idle.ts";
 import { ifAllowed, setRoles } from "./roles.ts";
 import { coalesce, inBackground } from "./schedule.ts";
@@ -35,22 +29,9 @@ const DISPLAY_NAME_BYTES = 128;
 /** A shorter query would match generated ids by accident. */
 const ID_QUERY_MIN = 6;
 const LISTED_NAMES_MAX = 3;
-const WATCHED_MAX = 200;
 
-export const ownProfile = signal<MePayload | undefined>(undefined);
-export const blocked = signal<string[]>([]);
 /** Whether a user is blocked. Their messages are folded and raise no notifications. */
-export const isBlocked = (user: string): boolean =>
-  blocked.value.some((it) => it === user || isHookOf(user, it));
-
-/** See `UserId::hook_id` in crates/protocol/wire. */
-function isHookOf(hook: string, creator: string): boolean {
-  if (!hook.startsWith("hook:")) return false;
-  const bytes = new TextEncoder().encode(hook.slice(5, 21) + creator);
-  const hash = bytes.reduce((hash, byte) => Math.imul(hash ^ byte, 0x1000193), 0x811c9dc5);
-  return Number.parseInt(hook.slice(21), 16) === hash >>> 0;
-}
-export const presence = signal(new Map<string, PresencePayload>());
+export const isBlocked = (user: string): boolean => chat.people.isBlocked(user);
 /** Whether the tenant lets users list its people and open groups. */
 export const hasDirectory = signal(true);
 export let availability: Signal<PresenceChoice>;
@@ -66,7 +47,7 @@ const expireSoon = coalesce(PROFILE_TTL_MS, () => {
 });
 /** The directory folds more letters than `foldName`, so its results count as matches. */
 let lastSearch = { query: "", users: [] as string[] };
-let watched: string[] = [];
+export const clearProfilesSoon = coalesce(1_000, clearProfiles);
 
 /** Includes the application even before it has posted, so that an imitation gets a handle. */
 const names = computed(() =>
@@ -99,7 +80,7 @@ export function profile(user: string): UserPayload | undefined {
     fetchSoon();
     expireSoon();
   }
-  return (user === me && ownProfile.value) || profiles.value.get(user);
+  return (user === me && chat.people.me.value) || profiles.value.get(user);
 }
 
 /** Returns a user's name, followed by their handle if another known user has a similar name. */
@@ -162,7 +143,7 @@ export function ownPresence() {
 }
 
 export function presenceText(user: string): string {
-  const { state = "offline", last_seen_ms } = presence.value.get(user) ?? {};
+  const { state = "offline", last_seen_ms } = chat.people.presence(user).value ?? {};
   return state === "offline" && last_seen_ms
     ? t.lastSeen(formatShort(last_seen_ms))
     : t.presence[state];
@@ -178,26 +159,28 @@ export function namedUsers(): string[] {
 export async function restore(): Promise<void> {
   availability = storedSignal<PresenceChoice>(scoped("availability"), "online");
   effect(sendPresence);
+  chat.people.me.subscribe((own) => own && inBackground(onOwnProfile(own)));
   profiles.value = (await cache.read("profiles")) ?? profiles.value;
 }
 
-export async function refresh(): Promise<void> {
+export function refresh(): void {
   requested.clear();
   if (hasFeature("app")) profile(APP);
-  ownProfile.value = await http.get("/v1/users/me");
-  setRoles(ownProfile.value.roles);
-  blocked.value = (await http.get("/v1/blocks")).user_ids;
+}
+
+/** Applies the user's own profile when the state has read it. */
+async function onOwnProfile(own: MePayload): Promise<void> {
+  setRoles(own.roles);
   const name = cleanName(account.name ?? "");
   if (readStored(scoped("listed")) === name) return;
   const { read } = new TextEncoder().encodeInto(name, new Uint8Array(DISPLAY_NAME_BYTES));
   // A provider's access token may lack the name that its ID token has.
-  if (name && !ownProfile.value.display_name)
-    await ifAllowed(update({ display_name: name.slice(0, read) }));
+  if (name && !own.display_name) await ifAllowed(update({ display_name: name.slice(0, read) }));
   writeStored(scoped("listed"), name);
 }
 
 export async function update(body: PatchMe): Promise<void> {
-  ownProfile.value = await http.patch("/v1/users/me", { body });
+  chat.people.me.value = await http.patch("/v1/users/me", { body });
 }
 
 /** Caches no profile, because a stranger's name could load the table of confusable characters. */
@@ -231,41 +214,19 @@ export async function search(query: string): Promise<string[]> {
   return users;
 }
 
-export async function setBlocked(user: string, blocked: boolean): Promise<void> {
-  const request = { path: { user } };
-  await (blocked
-    ? http.put("/v1/blocks/{user}", request)
-    : http.delete("/v1/blocks/{user}", request));
-  apply({ type: "blocked", payload: { user_id: user, blocked } });
-}
-
-/**
- * Watches these users, plus as many earlier ones as the limit allows. Their profiles are refetched.
- */
-export function watch(users: string[]): void {
+/** Watches the presence of these users until the result is called, and refetches their profiles. */
+export function watch(users: string[]): () => void {
   for (const user of users) refetch(user);
-  const all = [...new Set([...users, ...watched])];
-  watched = all.slice(0, WATCHED_MAX);
-  if (all.length > WATCHED_MAX) tabs.call("unwatchPresence", all.slice(WATCHED_MAX));
-  if (watched.length > 0) tabs.call("watchPresence", watched);
+  return chat.people.watch(users);
 }
 
 export function apply(event: ClientEvent): void {
-  if (event.type === "me") ownProfile.value = event.payload;
   if (event.type === "user" || event.type === "me") cacheProfiles([event.payload]);
   if (event.type === "message") recheck(event.payload.sender);
-  // A new session resends all presence.
-  if (event.type === "connected") presence.value = new Map();
-  if (event.type === "presence")
-    presence.value = new Map(presence.value).set(event.payload.user_id, event.payload);
-  if (event.type === "blocked") {
-    const others = blocked.value.filter((user) => user !== event.payload.user_id);
-    blocked.value = event.payload.blocked ? [...others, event.payload.user_id] : others;
-  }
 }
 
 /** Drops the cached profiles. Those on display are fetched again. */
-export function clearProfiles(): void {
+function clearProfiles(): void {
   requested.clear();
   profiles.value = new Map();
   cache.delete("profiles");

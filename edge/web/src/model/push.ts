@@ -9,9 +9,8 @@ import { navigate } from "../route.ts";
 import { storedSignal } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import { quietHours, sound } from "./alerts.ts";
-import * as inbox from "./inbox.ts";
+import { inbox, threads } from "./chat.ts";
 import { coalesce, inBackground } from "./schedule.ts";
-import * as threads from "./threads.ts";
 
 /** The data attached to a notification. The service worker uses the same format. */
 interface NotificationData {

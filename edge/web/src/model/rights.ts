@@ -4,7 +4,7 @@ import { signal } from "@preact/signals";
 import { http, scoped } from "../connection/session.ts";
 import { isEmbedded, onlyConversation } from "../embed/host.ts";
 import { readStored, writeStored } from "../storage/local.ts";
-import { sorted } from "./inbox.ts";
+import { inbox } from "./chat.ts";
 
 /** `lookup` is absent, because the edge presents its lack as a directory that is turned off. */
 type Right =
@@ -30,7 +30,7 @@ export function mayCreate(): boolean {
 
 export function mayWriteTo(user: string): boolean {
   if (onlyConversation.value) return false;
-  return may("create_direct") || sorted.value.some(({ counterpart }) => counterpart === user);
+  return may("create_direct") || inbox.sorted.value.some(({ counterpart }) => counterpart === user);
 }
 
 export async function refresh(): Promise<void> {

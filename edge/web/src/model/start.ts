@@ -7,14 +7,12 @@ import { http, openSession, state } from "../connection/session.ts";
 import type { Account } from "../identity/account.ts";
 import { writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
-import { opened } from "./conversation.ts";
+import { chat, openChat } from "./chat.ts";
 import * as deletion from "./deletion.ts";
 import { devicesVersion, loadEncryption } from "./encryption.ts";
-import * as inbox from "./inbox.ts";
 import * as keys from "./keys.ts";
 import * as login from "./login.ts";
 import * as notices from "./notices.ts";
-import * as outbox from "./outbox.ts";
 import * as people from "./people.ts";
 import * as playback from "./playback.ts";
 import * as push from "./push.ts";
@@ -22,8 +20,6 @@ import * as restore from "./restore.ts";
 import * as rights from "./rights.ts";
 import * as roles from "./roles.ts";
 import { inBackground } from "./schedule.ts";
-import * as threads from "./threads.ts";
-import * as typing from "./typing.ts";
 import * as upgrade from "./upgrade.ts";
 
 const listeners = new Set<(event: ClientEvent) => void>();
@@ -38,7 +34,8 @@ export function onEvent(listener: (event: ClientEvent) => void): () => void {
 export async function start(account: Account): Promise<void> {
   const event = (event: ClientEvent) => batch(() => dispatch(event));
   openSession(account, { event, elected, encryptionChanged, signedOut, cipher: loadEncryption });
-  await Promise.all([people.restore(), inbox.restore()]);
+  openChat(onEvent);
+  await Promise.all([people.restore(), chat.ready]);
   push.start();
   refresh();
 }
@@ -51,38 +48,29 @@ function dispatch(event: ClientEvent): void {
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
   }
   if (event.type === "connected") refresh();
-  threads.apply(event);
-  for (const part of [notices, inbox, outbox, people, push, typing, upgrade, deletion, keys])
-    part.apply(event);
-  login.apply(event);
-  roles.apply(event);
-  playback.apply(event);
+  // Whether a message is news depends on the state before it.
+  notices.apply(event);
   for (const listener of listeners) listener(event);
-  if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
+  for (const part of [people, push, upgrade, deletion, keys, login, roles, playback])
+    part.apply(event);
 }
 
 function refresh(): void {
-  inBackground(inbox.refresh());
-  inBackground(people.refresh());
+  people.refresh();
   inBackground(rights.refresh());
   inBackground(people.probeDirectory());
-  inBackground(threads.refresh());
-  for (const conversation of opened.values()) conversation.refresh();
 }
 
 function elected(): void {
-  // The new leader resends the entries in the outbox store.
-  outbox.entries.value = [];
   people.sendPresence();
-  people.watch([]);
-  for (const conversation of opened.values()) conversation.follow();
+  chat.onClientReplaced();
 }
 
 function encryptionChanged(notice?: Notice): void {
   devicesVersion.value++;
   if (notice?.type === "lost") notices.toast({ text: t.errors.mls_lost });
   if (notice?.type === "status_changed" && keys.keys.value) inBackground(keys.readKeys());
-  for (const conversation of opened.values()) conversation.recipients?.onChanged(notice);
+  for (const conversation of chat.opened.values()) conversation.recipients?.onChanged(notice);
 }
 
 function signedOut(): void {

@@ -1,6 +1,8 @@
 // A key-value store in IndexedDB. It never throws: a failed read returns nothing, and a failed
 // write sets `storageFailed`. In an embedded page it is always empty.
 
+import type { InboxEntry } from "@hearth/client";
+import type { KeyValueStore } from "@hearth/client/state";
 import { isEmbedded } from "../embed/host.ts";
 import { storageFailed } from "./local.ts";
 
@@ -37,6 +39,23 @@ export class Database {
 
   delete(key: string): Promise<void> {
     return this.run("readwrite", (store) => store.delete(key));
+  }
+
+  /** Keeps the keys and values that the service worker reads, whose inbox is a `Map`. */
+  asKeyValueStore(): KeyValueStore {
+    const nameOf = (key: string) => key.slice(key.lastIndexOf("/") + 1);
+    return {
+      getItem: async (key) => {
+        const value = await this.read(nameOf(key));
+        return JSON.stringify(value instanceof Map ? [...value.values()] : value);
+      },
+      setItem: (key, text) => {
+        const value = JSON.parse(text);
+        const byId = (rows: InboxEntry[]) => new Map(rows.map((it) => [it.conversation_id, it]));
+        return this.write(nameOf(key), nameOf(key) === "inbox" ? byId(value) : value);
+      },
+      removeItem: (key) => this.delete(nameOf(key)),
+    };
   }
 
   /** Removes all values, and ignores later writes. */

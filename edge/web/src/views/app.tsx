@@ -5,8 +5,8 @@ import { useSignalEffect } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { me } from "../connection/session.ts";
 import { isEmbedded, onlyConversation } from "../embed/host.ts";
+import { inbox } from "../model/chat.ts";
 import { firstPaint, isUnreadable } from "../model/encryption.ts";
-import { badge } from "../model/inbox.ts";
 import { announcement } from "../model/notices.ts";
 import { nameOf } from "../model/people.ts";
 import { playback } from "../model/playback.ts";
@@ -36,8 +36,8 @@ export function App() {
   useEffect(() => firstPaint.resolve(), []);
   useSignalEffect(() => {
     if (isEmbedded) return;
-    document.title = `${badge.value ? `(${badge.value}) ` : ""}Hearth · ${nameOf(me)}`;
-    if (navigator.setAppBadge) inBackground(navigator.setAppBadge(badge.value));
+    document.title = `${inbox.badge.value ? `(${inbox.badge.value}) ` : ""}Hearth · ${nameOf(me)}`;
+    if (navigator.setAppBadge) inBackground(navigator.setAppBadge(inbox.badge.value));
   });
   const current = route.value;
   const List = current.view === "list" && LIST_VIEWS[current.name];

@@ -1,8 +1,10 @@
 // The global keyboard shortcuts, and the dialog that lists all shortcuts.
 
+import { isUnread } from "@hearth/client/state";
 import { isEmbedded, onlyConversation } from "../embed/host.ts";
 import { hasFeature } from "../identity/config.ts";
-import * as inbox from "../model/inbox.ts";
+import { inbox } from "../model/chat.ts";
+import { sections, usesEncryption } from "../model/inbox.ts";
 import { may, mayCreate } from "../model/rights.ts";
 import { navigate, openId, paths, route } from "../route.ts";
 import { t } from "../text/language.ts";
@@ -31,9 +33,7 @@ export function onShortcut(event: KeyboardEvent): void {
   if (onlyConversation.value && key !== "Escape" && key !== ".") return;
   // If search is not offered, leave the key to the browser.
   const handler =
-    key === "f" && (hasFeature("search") || inbox.usesEncryption())
-      ? showSearch
-      : WITH_COMMAND[key];
+    key === "f" && (hasFeature("search") || usesEncryption()) ? showSearch : WITH_COMMAND[key];
   const command = (event.ctrlKey || event.metaKey) && !altKey && handler;
   const id = openId();
   if (command) command();
@@ -56,11 +56,11 @@ function focusFilter(): void {
 }
 
 function switchConversation(up: boolean, unreadOnly: boolean): void {
-  const listed = Object.values(inbox.sections(inbox.sorted.value)).flat();
+  const listed = Object.values(sections(inbox.sorted.value)).flat();
   const rows = up ? listed.toReversed() : listed;
   const after = rows.findIndex((row) => row.conversation_id === openId()) + 1;
   const next = [...rows.slice(after), ...rows].find(
-    (row) => !row.settings.archived && (!unreadOnly || inbox.isUnread(row)),
+    (row) => !row.settings.archived && (!unreadOnly || isUnread(row)),
   );
   if (next) navigate(paths.conversation(next.conversation_id));
 }

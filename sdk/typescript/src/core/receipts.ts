@@ -68,6 +68,12 @@ export class Receipts {
     }
   }
 
+  /** Like `due`, but does not wait for the interval. */
+  flush(now: number): ClientFrame[] {
+    this.#notBefore = now;
+    return this.due(now);
+  }
+
   due(now: number): ClientFrame[] {
     if (now < this.nextDeadline()) return [];
     this.#notBefore = now + INTERVAL_MS;

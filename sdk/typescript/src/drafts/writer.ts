@@ -17,6 +17,8 @@ const INTERVAL_MS = 100;
 const REPEAT_MS = 2_000;
 /** The longest time for which a lost part delays the message. */
 const TIMEOUT_MS = 3_000;
+/** An endless reply is stopped after this many messages. */
+const MESSAGES_MAX = 16;
 /** The first half of a character, which is not valid in JSON text. */
 const TRAILING_SURROGATE = /[\ud800-\udbff]$/;
 
@@ -32,6 +34,9 @@ export interface ReplyOptions extends Omit<MessageContent, "body"> {
  * Only bots and `app:` may send drafts. A draft cannot name a thread, so the drafts of a reply in
  * one are empty.
  *
+ * A text beyond the size of a message continues in further ones, whose ids end in `-2` and so on.
+ * They share only `thread` with the first, whose ack is returned.
+ *
  * If `chunks` throws or the message is rejected, it withdraws the draft and throws that error.
  */
 export async function streamReply(
@@ -42,8 +47,10 @@ export async function streamReply(
 ): Promise<AckPayload> {
   if (isEncrypted(conversation))
     throw new HearthError({ code: "unsupported", message: "the conversation is encrypted" });
+  const acks: AckPayload[] = [];
+  const currentId = () => (acks.length === 0 ? id : `${id.slice(-60)}-${acks.length + 1}`);
   const signalTyping: SignalTyping = async (state, part) => {
-    const body = { state, draft: part && { client_msg_id: id, ...part } };
+    const body = { state, draft: part && { client_msg_id: currentId(), ...part } };
     try {
       await withTimeout(TIMEOUT_MS, undefined, (signal) =>
         http.post("/v1/conversations/{id}/typing", { path: { id: conversation }, body, signal }),
@@ -55,9 +62,19 @@ export async function streamReply(
     }
   };
   try {
-    const text = await collect(chunks, signalTyping, !content.thread);
-    const body = { ...content, conversation_id: conversation, client_msg_id: id, body: text };
-    return await http.post("/v1/messages", { body });
+    for await (const text of collect(chunks, signalTyping, !content.thread)) {
+      if (acks.length === MESSAGES_MAX)
+        throw new HearthError({ code: "too_large", message: "the reply is too long" });
+      const fields = acks.length === 0 ? content : { thread: content.thread };
+      const body = {
+        ...fields,
+        conversation_id: conversation,
+        client_msg_id: currentId(),
+        body: text,
+      };
+      acks.push(await http.post("/v1/messages", { body }));
+    }
+    return acks[0] as AckPayload;
   } catch (error) {
     await signalTyping("stop");
     throw error;
@@ -70,26 +87,49 @@ type SignalTyping = (
   part?: { offset: number; text: string },
 ) => Promise<boolean>;
 
-async function collect(
+/** Yields the text of each message, and sends its drafts until then. */
+async function* collect(
   chunks: AsyncIterable<string> | Iterable<string>,
   signalTyping: SignalTyping,
   showsText: boolean,
-): Promise<string> {
+): AsyncGenerator<string> {
   let text = "";
-  const done = new AbortController();
   const read = () => (showsText ? text.replace(TRAILING_SURROGATE, "") : "");
-  const sending = sendParts(read, signalTyping, done.signal);
+  const startDraft = () => {
+    const done = new AbortController();
+    const sending = sendParts(read, signalTyping, done.signal);
+    return () => {
+      done.abort();
+      return sending;
+    };
+  };
+  let endDraft = startDraft();
+  let isContinued = false;
   try {
     for await (const chunk of chunks) {
-      text += chunk;
-      if (text.length > LENGTH_MAX)
-        throw new HearthError({ code: "too_large", message: "the reply is too long" });
+      let all = text + chunk;
+      for (let end = firstCut(all); end < all.length; end = firstCut(all)) {
+        await endDraft();
+        yield all.slice(0, end);
+        [all, text, isContinued] = [all.slice(end), "", true];
+        endDraft = startDraft();
+      }
+      text = all;
     }
-    return text;
   } finally {
-    done.abort();
-    await sending;
+    await endDraft();
   }
+  if (!isContinued || text.trim()) yield text;
+}
+
+/** Returns the length of the first message, which ends with a sentence or a word if possible. */
+function firstCut(text: string): number {
+  // A UTF-16 code unit takes at most three bytes.
+  if (3 * text.length <= LENGTH_MAX) return text.length;
+  const { read } = new TextEncoder().encodeInto(text, new Uint8Array(LENGTH_MAX));
+  if (read === text.length) return read;
+  const ends = ["\n", "。", " "].map((mark) => text.lastIndexOf(mark, read - 1) + 1);
+  return ends.find((end) => end > read / 2) ?? read;
 }
 
 /** Has one request in flight at a time, which keeps the parts in order. */

@@ -1,6 +1,7 @@
 /** Obtains fresh tokens for `token.renew`, so that a session can outlive its initial token. */
 
 import type { Settings } from "../options.ts";
+import { claimsOf } from "../tokens.ts";
 import { sleep } from "../waiting.ts";
 import type { Connection } from "./dial.ts";
 
@@ -36,12 +37,7 @@ export async function* renewals(
   }
 }
 
-/** Returns the `exp` claim of a JWT in milliseconds, or 0. Only the edge verifies the token. */
+/** Returns the `exp` claim in milliseconds, or 0. */
 function expiryOf(token: string): number {
-  try {
-    const [, claims = ""] = token.split(".");
-    return JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/"))).exp * 1_000 || 0;
-  } catch {
-    return 0;
-  }
+  return Number(claimsOf(token).exp) * 1_000 || 0;
 }

@@ -1,7 +1,8 @@
 // Searches for a group by name. A conversation that no list shows can be entered by its id or link.
 
 import { useEffect, useState } from "preact/hooks";
-import * as inbox from "../../model/inbox.ts";
+import { inbox } from "../../model/chat.ts";
+import { matchesTitle } from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { ifAllowed } from "../../model/roles.ts";
 import { ta } from "../../text/admin.ts";
@@ -69,6 +70,6 @@ async function search(query: string): Promise<string[]> {
   const id = /\bcnv_\w+/.exec(query)?.[0];
   if (id) return [id];
   const listed = (await ifAllowed(readGroups(query)))?.items ?? [];
-  const own = inbox.sorted.value.filter((row) => row.name && inbox.matchesTitle(row, query));
+  const own = inbox.sorted.value.filter((row) => row.name && matchesTitle(row, query));
   return [...new Set([...listed, ...own].map(({ conversation_id }) => conversation_id))];
 }

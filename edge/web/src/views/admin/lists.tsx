@@ -1,9 +1,9 @@
 // The parts from which the sections build their lists.
 
+import type { ReadPage } from "@hearth/client/state";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { errorText } from "../../model/notices.ts";
-import type { ReadPage } from "../../model/pages.ts";
 import { t } from "../../text/language.ts";
 import { POLL_MS, Status } from "../controls/answer.tsx";
 import { usePages } from "../lists/frame.tsx";

@@ -1,11 +1,11 @@
 // Names for the ids in administrative records. The audit log, holds and erasures identify a user
 // only by a hash, the subject, so the page hashes the ids that it can list.
 
+import type { ReadPage } from "@hearth/client/state";
 import { signal } from "@preact/signals";
 import { account, http, me, scoped } from "../../connection/session.ts";
 import { config } from "../../identity/config.ts";
-import * as inbox from "../../model/inbox.ts";
-import type { ReadPage } from "../../model/pages.ts";
+import { inbox } from "../../model/chat.ts";
 import { namedUsers, nameOf } from "../../model/people.ts";
 import { isAdmin } from "../../model/roles.ts";
 import { inBackground } from "../../model/schedule.ts";

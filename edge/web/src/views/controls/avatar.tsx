@@ -2,8 +2,9 @@
 
 import { me } from "../../connection/session.ts";
 import { avatarUrl } from "../../model/avatars.ts";
+import { chat } from "../../model/chat.ts";
 import type { Row } from "../../model/inbox.ts";
-import { APP, isBlocked, nameOf, ownPresence, presence, profile } from "../../model/people.ts";
+import { APP, isBlocked, nameOf, ownPresence, profile } from "../../model/people.ts";
 import { t } from "../../text/language.ts";
 import { Icon } from "./icon.tsx";
 
@@ -23,7 +24,8 @@ export function Avatar({
   name?: string;
   withPresence?: boolean;
 }) {
-  const state = withPresence && (user === me ? ownPresence() : presence.value.get(user)?.state);
+  const state =
+    withPresence && (user === me ? ownPresence() : chat.people.presence(user).value?.state);
   return (
     <span class={user === APP ? "avatar official" : "avatar"} style={hueOf(user)}>
       {user === APP ? <Icon name="shield" /> : <Initial name={name ?? nameOf(user)} />}

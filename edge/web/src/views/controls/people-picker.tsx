@@ -3,7 +3,7 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
-import * as inbox from "../../model/inbox.ts";
+import { inbox } from "../../model/chat.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { ERASED, matches, namedUsers, nameOf, search, usernameOf } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";

@@ -5,11 +5,9 @@ import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { autoFocus } from "../../model/focus.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { entries } from "../../model/outbox.ts";
 import { may } from "../../model/rights.ts";
 import { rowsOf } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
-import { draftsIn } from "../../model/typing.ts";
 import { t } from "../../text/language.ts";
 import { endsInFence } from "../../text/markdown/blocks.ts";
 import { IconButton } from "../controls/icon.tsx";
@@ -157,6 +155,5 @@ function editLast(pane: PaneState): void {
 
 /** Returns the pane's messages with the unsent changes applied. */
 export function shownRows({ conversation, timeline }: PaneState) {
-  const outbox = entries.value.filter((entry) => entry.conversation === conversation.id);
-  return rowsOf(timeline, outbox, me, draftsIn(conversation.id));
+  return rowsOf(conversation, timeline);
 }

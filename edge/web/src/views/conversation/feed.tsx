@@ -4,8 +4,8 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Virtualizer } from "virtua";
 import { isCompact } from "../../model/appearance.ts";
+import { inbox } from "../../model/chat.ts";
 import { mayTakeFocus } from "../../model/focus.ts";
-import * as inbox from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
 import { t } from "../../text/language.ts";
@@ -97,7 +97,7 @@ export function Feed({ pane, rows }: { pane: PaneState; rows: Row[] }) {
 
 function ToLatest({ pane: { conversation, timeline } }: { pane: PaneState }) {
   const row = inbox.row(conversation.id);
-  const unread = row && !timeline.thread ? inbox.unread(row) : 0;
+  const unread = row && !timeline.thread ? row.unread : 0;
   return (
     <button type="button" class="chip to-latest" onClick={() => toastOnError(timeline.jump())}>
       <Icon name="down" />

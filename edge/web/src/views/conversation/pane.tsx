@@ -1,21 +1,20 @@
 // The message list and the composer below it, used for both conversations and threads.
 
 import type { OutboxEntry } from "@hearth/client";
+import type { Timeline } from "@hearth/client/state";
 import { useEffect, useLayoutEffect, useMemo } from "preact/hooks";
 import { state, suspension, tabs } from "../../connection/session.ts";
 import { isCompact } from "../../model/appearance.ts";
+import { chat, inbox } from "../../model/chat.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { type Draft, draftOf } from "../../model/draft.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import * as inbox from "../../model/inbox.ts";
 import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
 import { failures } from "../../model/outbox.ts";
-import { blocked, ERASED, nameOf, presence, setBlocked } from "../../model/people.ts";
+import { ERASED, nameOf } from "../../model/people.ts";
 import { allowNotifications, shouldOffer } from "../../model/push.ts";
 import { inBackground } from "../../model/schedule.ts";
-import type { Timeline } from "../../model/timeline.ts";
-import { typingUsers } from "../../model/typing.ts";
 import { route } from "../../route.ts";
 import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
@@ -71,7 +70,7 @@ export function Pane({ conversation, timeline }: Omit<PaneState, "draft">) {
 }
 
 export function typingLine(id: string): string {
-  const [first, second] = typingUsers(id);
+  const [first, second] = chat.typing.usersIn(id);
   if (second) return t.severalTyping;
   return first ? t.typing(isolate(nameOf(first))) : "";
 }
@@ -95,7 +94,9 @@ function Messages({ pane }: { pane: PaneState }) {
       <Fireplace />
       <p class="lead">{conversation.mayPost.value ? t.firstWord : t.noMessages}</p>
       {!timeline.thread && <ActivityLines conversation={conversation} />}
-      {other && presence.value.get(other)?.state !== "online" && <OtherRegions user={other} />}
+      {other && chat.people.presence(other).value?.state !== "online" && (
+        <OtherRegions user={other} />
+      )}
     </div>
   );
 }
@@ -130,10 +131,14 @@ function Footer({ pane }: { pane: PaneState }) {
         <PendingMessages draft={pane.draft} />
       </div>
       <p class="typing hint clip">{!thread && typingLine(id)}</p>
-      {other && blocked.value.includes(other) ? (
+      {other && chat.people.blocked.value.includes(other) ? (
         <p class="note">
           {t.youBlocked}
-          <button type="button" class="chip" onClick={() => toastOnError(setBlocked(other, false))}>
+          <button
+            type="button"
+            class="chip"
+            onClick={() => toastOnError(chat.people.setBlocked(other, false))}
+          >
             {t.unblock}
           </button>
         </p>

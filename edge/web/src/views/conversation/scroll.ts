@@ -5,8 +5,8 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { VirtualizerHandle } from "virtua";
 import { online } from "../../connection/session.ts";
+import { inbox } from "../../model/chat.ts";
 import { focused, ifAttended, visible } from "../../model/focus.ts";
-import * as inbox from "../../model/inbox.ts";
 import type { Row } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { route } from "../../route.ts";

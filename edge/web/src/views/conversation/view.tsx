@@ -5,14 +5,14 @@ import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
 import { me, online } from "../../connection/session.ts";
 import { onlyConversation } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { inbox, threads } from "../../model/chat.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import { autoFocus } from "../../model/focus.ts";
-import * as inbox from "../../model/inbox.ts";
+import { titleOf } from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { ERASED, presenceText, profile, watch } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
-import { follow, isFollowing, loadState, unreadIn } from "../../model/threads.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
@@ -100,7 +100,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
       {row && <ConversationAvatar row={row} />}
       <div class="lines">
         <h2 class="clip">
-          <bdi>{row ? inbox.title(row) : "…"}</bdi>
+          <bdi>{row ? titleOf(row) : "…"}</bdi>
         </h2>
         <p class="hint preview">
           {summary}
@@ -161,7 +161,7 @@ function participants({ group, timeline }: Conversation): string[] {
 }
 
 function HistoryButtons({ conversation }: { conversation: Conversation }) {
-  const hasNewReplies = unreadIn(conversation.id).length > 0;
+  const hasNewReplies = threads.unreadIn(conversation.id).length > 0;
   return historyActions(conversation).map(({ icon, label, run }) => {
     const isNew = icon === "thread" && hasNewReplies;
     return (
@@ -192,11 +192,15 @@ function Pins({ conversation }: { conversation: Conversation }) {
 
 function Thread({ conversation, root }: { conversation: Conversation; root: number }) {
   const { id } = conversation;
-  useEffect(() => inBackground(loadState(id, root)), [online.value]);
+  useEffect(() => inBackground(threads.loadState(id, root)), [online.value]);
   useLayoutEffect(() => () => conversation.closeThread(root), []);
-  const following = isFollowing(id, root);
+  const following = threads.isFollowing(id, root);
   const toggle = (
-    <button type="button" class="chip" onClick={() => toastOnError(follow(id, root, !following))}>
+    <button
+      type="button"
+      class="chip"
+      onClick={() => toastOnError(threads.follow(id, root, !following))}
+    >
       <Icon name={following ? "mute" : "bell"} />
       {following ? t.unfollow : t.follow}
     </button>

@@ -5,11 +5,12 @@ import type { ChangeSettings, GroupPayload, PatchConversationSettings } from "@h
 import { http } from "../../connection/session.ts";
 import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { chat, inbox } from "../../model/chat.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import * as inbox from "../../model/inbox.ts";
+import { type Row as InboxRow, titleOf } from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { blocked, hasDirectory, ownProfile, setBlocked } from "../../model/people.ts";
+import { hasDirectory } from "../../model/people.ts";
 import { may } from "../../model/rights.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
@@ -34,7 +35,7 @@ export function Details({ conversation }: { conversation: Conversation }) {
     <div class="details">
       <div class="portrait">
         <ConversationAvatar row={row} />
-        <strong dir="auto">{inbox.title(row)}</strong>
+        <strong dir="auto">{titleOf(row)}</strong>
         <p class="hint" dir="auto">
           {other ? !isOpaque(other) && `@${other}` : group.topic}
         </p>
@@ -60,7 +61,7 @@ export function Details({ conversation }: { conversation: Conversation }) {
   );
 }
 
-function OwnSettings({ row: { conversation_id, settings } }: { row: inbox.Row }) {
+function OwnSettings({ row: { conversation_id, settings } }: { row: InboxRow }) {
   const set = (change: PatchConversationSettings) =>
     toastOnError(inbox.configure(conversation_id, change));
   const until = settings.muted_until_ms ?? 0;
@@ -78,7 +79,7 @@ function OwnSettings({ row: { conversation_id, settings } }: { row: inbox.Row })
       <Select
         label={t.notifyOf}
         options={{
-          default: t.defaultLevel(t.notify[ownProfile.value?.settings.notify ?? "all"]),
+          default: t.defaultLevel(t.notify[chat.people.me.value?.settings.notify ?? "all"]),
           ...t.notify,
         }}
         value={settings.own_notify ? settings.notify : "default"}
@@ -185,12 +186,12 @@ function Placement({
 }
 
 export function Block({ user }: { user: string }) {
-  const isBlocked = blocked.value.includes(user);
+  const isBlocked = chat.people.blocked.value.includes(user);
   return (
     <button
       type="button"
       class="button error"
-      onClick={() => toastOnError(setBlocked(user, !isBlocked))}
+      onClick={() => toastOnError(chat.people.setBlocked(user, !isBlocked))}
     >
       <Icon name="block" />
       {isBlocked ? t.unblock : t.block}

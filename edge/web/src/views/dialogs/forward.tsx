@@ -4,11 +4,12 @@
 import { type MessagePayload as Message, newMessageId } from "@hearth/client";
 import { useRef, useState } from "preact/hooks";
 import { tabs } from "../../connection/session.ts";
+import { chat, inbox } from "../../model/chat.ts";
 import { isEncrypted, isUnreadable } from "../../model/encryption.ts";
-import * as inbox from "../../model/inbox.ts";
+import { type Row as InboxRow, matchesTitle, titleOf } from "../../model/inbox.ts";
 import { excerpt, withNames } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
-import { enqueue, entries } from "../../model/outbox.ts";
+import { enqueue } from "../../model/outbox.ts";
 import { ERASED } from "../../model/people.ts";
 import { summaryOf } from "../../text/files.ts";
 import { t } from "../../text/language.ts";
@@ -20,7 +21,7 @@ const SHOWN_MAX = 20;
 
 export function Forward({ from, message }: { from: string; message: Message }) {
   // Encrypted content stays in encrypted conversations, and plain files cannot enter them.
-  const mayReceive = ({ conversation_id: id, counterpart, frozen }: inbox.Row) =>
+  const mayReceive = ({ conversation_id: id, counterpart, frozen }: InboxRow) =>
     counterpart !== ERASED &&
     !frozen &&
     !isUnreadable(id) &&
@@ -29,9 +30,9 @@ export function Forward({ from, message }: { from: string; message: Message }) {
   // The order is frozen, so that a new message cannot move another recipient under the pointer.
   const [rows] = useState(() => inbox.sorted.peek().filter(mayReceive));
   const [sentAs, setSentAs] = useState<Record<string, string>>({});
-  const found = rows.filter((row) => inbox.matchesTitle(row, query)).slice(0, SHOWN_MAX);
+  const found = rows.filter((row) => matchesTitle(row, query)).slice(0, SHOWN_MAX);
   const send = async (conversation: string) => {
-    const earlier = entries.value.find(({ id }) => id === sentAs[conversation]);
+    const earlier = chat.outbox.value.find(({ id }) => id === sentAs[conversation]);
     if (earlier?.status === "failed") tabs.call("retry", earlier.id);
     if (sentAs[conversation]) return;
     const id = newMessageId();
@@ -67,7 +68,7 @@ export function Forward({ from, message }: { from: string; message: Message }) {
               <ConversationAvatar row={row} />
               <span class="lines">
                 <span class="clip">
-                  <bdi>{inbox.title(row)}</bdi>
+                  <bdi>{titleOf(row)}</bdi>
                 </span>
               </span>
               {isEncrypted(row.conversation_id) && <Icon name="lock" label={t.e2ee.encrypted} />}
@@ -85,7 +86,7 @@ function Progress({ id }: { id?: string }) {
   // The outbox keeps only the latest acknowledged entries.
   const isSent = useRef(false);
   if (!id) return <span class="chip accent">{t.send}</span>;
-  const entry = entries.value.find((entry) => entry.id === id);
+  const entry = chat.outbox.value.find((entry) => entry.id === id);
   isSent.current ||= Boolean(entry?.ack);
   if (entry?.status === "failed")
     return (

@@ -2,8 +2,9 @@
 
 import { isEmbedded } from "../../embed/host.ts";
 import { chime, quietHours, sound } from "../../model/alerts.ts";
+import { chat } from "../../model/chat.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { ownProfile, update } from "../../model/people.ts";
+import { update } from "../../model/people.ts";
 import { allowNotifications, canNotify, systemNotifications } from "../../model/push.ts";
 import { t } from "../../text/language.ts";
 import { Select, Switch } from "../controls/form.tsx";
@@ -14,11 +15,11 @@ export function NotificationSettings() {
   return (
     <section>
       <h3>{t.notifications}</h3>
-      {ownProfile.value && (
+      {chat.people.me.value && (
         <Select
           label={t.notifyByDefault}
           options={t.notify}
-          value={ownProfile.value.settings.notify}
+          value={chat.people.me.value.settings.notify}
           onChange={(notify) => toastOnError(update({ settings: { notify } }))}
         />
       )}

@@ -5,9 +5,10 @@ import type { MessagePayload as Message } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { chat } from "../../model/chat.ts";
 import { isEncrypted, loadEncryption } from "../../model/encryption.ts";
 import { excerpt } from "../../model/mentions.ts";
-import { blocked, nameOf, setBlocked } from "../../model/people.ts";
+import { nameOf } from "../../model/people.ts";
 import { summaryOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
 import { close, Dialog } from "../controls/dialog.tsx";
@@ -18,7 +19,7 @@ export function Report({ id, message }: { id: string; message: Message }) {
   const [block, setBlock] = useState(false);
   const [sent, setSent] = useState(false);
   const submit = async ({ reason = "", note }: Record<string, string>) => {
-    if (block) await setBlocked(sender, true);
+    if (block) await chat.people.setBlocked(sender, true);
     const franking = isEncrypted(id) ? await (await loadEncryption()).franking(id, seq) : undefined;
     await http.post("/v1/reports", {
       body: { conversation_id: id, seq, reason, note: note || undefined, franking },
@@ -38,7 +39,7 @@ export function Report({ id, message }: { id: string; message: Message }) {
             </p>
             <Select label={t.reason} name="reason" options={t.reasons} />
             <Field label={t.note} name="note" />
-            {hasFeature("blocks") && !blocked.value.includes(sender) && (
+            {hasFeature("blocks") && !chat.people.blocked.value.includes(sender) && (
               <Switch label={t.alsoBlock(isolate(nameOf(sender)))} on={block} onChange={setBlock} />
             )}
             <p class="hint">{isEncrypted(id) ? t.e2ee.reportHint : t.reportHint}</p>

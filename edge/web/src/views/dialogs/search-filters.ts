@@ -2,8 +2,8 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
-import { opened } from "../../model/conversation.ts";
-import * as inbox from "../../model/inbox.ts";
+import { chat, inbox } from "../../model/chat.ts";
+import { titleOf } from "../../model/inbox.ts";
 import { ERASED, nameOf, plainName, search } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { foldName } from "../../text/names.ts";
@@ -62,7 +62,7 @@ export function mentionQueries(query = ""): string[] {
 
 function people(directory: string[]): string[] {
   const contacts = inbox.sorted.value.flatMap((row) => row.counterpart ?? row.last?.sender ?? []);
-  const members = [...opened.values()].flatMap(({ group }) => group.value?.members ?? []);
+  const members = [...chat.opened.values()].flatMap(({ group }) => group.value?.members ?? []);
   const known = [...new Set([me, ...contacts, ...members.map(({ user_id }) => user_id)])];
   return [...new Set([...known.slice(0, PEOPLE_MAX), ...directory])].filter(
     (user) => user !== ERASED,
@@ -88,5 +88,5 @@ function resolve(filter: Filter, ids: string[]): Resolved {
 function labelOf(kind: Filter["kind"], id: string): string {
   if (kind === "from") return nameOf(id);
   const row = inbox.row(id);
-  return row ? inbox.title(row) : "";
+  return row ? titleOf(row) : "";
 }

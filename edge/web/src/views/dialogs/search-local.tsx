@@ -3,8 +3,8 @@
 import type { SearchHit } from "@hearth/client";
 import type { Found } from "@hearth/client/mls";
 import { useEffect, useState } from "preact/hooks";
+import { inbox } from "../../model/chat.ts";
 import { loadEncryption } from "../../model/encryption.ts";
-import * as inbox from "../../model/inbox.ts";
 import { errorText } from "../../model/notices.ts";
 import { t } from "../../text/language.ts";
 import { DEBOUNCE_MS } from "./search-hits.tsx";

@@ -5,8 +5,9 @@ import { type Signal, signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasFeature } from "../../identity/config.ts";
+import { inbox } from "../../model/chat.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import * as inbox from "../../model/inbox.ts";
+import { titleOf, usesEncryption } from "../../model/inbox.ts";
 import { privateMentions, snippetParts } from "../../model/mentions.ts";
 import { nameOf } from "../../model/people.ts";
 import { openId } from "../../route.ts";
@@ -30,7 +31,7 @@ const localQuery = signal("");
 
 export function Search() {
   const [isLocal, setLocal] = useState(() => isEncrypted(openId() ?? "") || !hasFeature("search"));
-  const source = inbox.usesEncryption() && hasFeature("search") && (
+  const source = usesEncryption() && hasFeature("search") && (
     <Switch label={t.e2ee.searchLocal} on={isLocal} onChange={setLocal} />
   );
   return (
@@ -157,7 +158,7 @@ function conversationRow(id: string) {
     row && (
       <>
         <ConversationAvatar row={row} />
-        <bdi class="clip">{inbox.title(row)}</bdi>
+        <bdi class="clip">{titleOf(row)}</bdi>
       </>
     )
   );
@@ -178,7 +179,7 @@ function Hit(hit: SearchHit) {
         <span class="lines">
           <span class="hint clip">
             <bdi>{nameOf(sender)}</bdi> ·{" "}
-            <bdi>{row?.counterpart === sender ? t.kinds.direct : row && inbox.title(row)}</bdi>
+            <bdi>{row?.counterpart === sender ? t.kinds.direct : row && titleOf(row)}</bdi>
             {attachments && ` · ${t.files(attachments.length)}`}
           </span>
           <span dir="auto">

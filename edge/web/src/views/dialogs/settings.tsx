@@ -6,16 +6,10 @@ import { account, signOut } from "../../connection/session.ts";
 import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { layout } from "../../model/appearance.ts";
+import { chat } from "../../model/chat.ts";
 import { usesEncryption } from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
-import {
-  availability,
-  blocked,
-  nameOf,
-  ownProfile,
-  setBlocked,
-  update,
-} from "../../model/people.ts";
+import { availability, nameOf, update } from "../../model/people.ts";
 import { disablePush } from "../../model/push.ts";
 import { may } from "../../model/rights.ts";
 import { readRoles } from "../../model/roles.ts";
@@ -41,7 +35,7 @@ const theme = storedSignal<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
 
 export function Settings() {
-  const profile = ownProfile.value;
+  const profile = chat.people.me.value;
   return (
     <Dialog title={t.settings}>
       {profile && may("edit_profile") && hasFeature("media") && (
@@ -162,10 +156,14 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
         />
       )}
       {settings.email_digest && <p class="hint">{t.emailDigestHint}</p>}
-      {blocked.value.map((user) => (
+      {chat.people.blocked.value.map((user) => (
         <div key={user} class="setting">
           <bdi class="clip">{nameOf(user)}</bdi>
-          <button type="button" class="chip" onClick={() => toastOnError(setBlocked(user, false))}>
+          <button
+            type="button"
+            class="chip"
+            onClick={() => toastOnError(chat.people.setBlocked(user, false))}
+          >
             {t.unblock}
           </button>
         </div>

@@ -3,6 +3,7 @@
 import type { Member } from "@hearth/client/mls";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { me, online } from "../../connection/session.ts";
+import { inbox } from "../../model/chat.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import {
   bindDirect,
@@ -15,7 +16,6 @@ import {
   newcomers,
   WrongPeerError,
 } from "../../model/encryption.ts";
-import * as inbox from "../../model/inbox.ts";
 import { keys, needsSetUp } from "../../model/keys.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { listNames, nameOf } from "../../model/people.ts";

@@ -1,8 +1,7 @@
 // The sidebar's links to the lists of threads, mentions, groups and people.
 
-import * as inbox from "../../model/inbox.ts";
+import { inbox, threads } from "../../model/chat.ts";
 import { hasDirectory } from "../../model/people.ts";
-import * as threads from "../../model/threads.ts";
 import { type ListName, paths, route } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Badge } from "../controls/badge.tsx";

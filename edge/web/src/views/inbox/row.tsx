@@ -1,11 +1,12 @@
+import { isUnread } from "@hearth/client/state";
 import { me } from "../../connection/session.ts";
+import { chat, inbox } from "../../model/chat.ts";
 import { isStalled, savedText } from "../../model/draft.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import { isMuted, isUnread, type Row, title, unread } from "../../model/inbox.ts";
+import { type Row, titleOf } from "../../model/inbox.ts";
 import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { failures } from "../../model/outbox.ts";
 import { APP, distinguishingHandle, isBlocked, nameOf } from "../../model/people.ts";
-import { typingUsers } from "../../model/typing.ts";
 import { openId, paths } from "../../route.ts";
 import { isolate, t } from "../../text/language.ts";
 import { foldName } from "../../text/names.ts";
@@ -17,7 +18,7 @@ import { typingLine } from "../conversation/pane.tsx";
 
 export function InboxRow({ row }: { row: Row }) {
   const id = row.conversation_id;
-  const count = unread(row);
+  const count = row.unread;
   return (
     <li>
       <a
@@ -29,10 +30,10 @@ export function InboxRow({ row }: { row: Row }) {
         <ConversationAvatar row={row} />
         <span class="lines">
           <span class="line">
-            <bdi class="clip name">{title(row)}</bdi>
+            <bdi class="clip name">{titleOf(row)}</bdi>
             {isEncrypted(id) && <Icon name="lock" label={t.e2ee.encrypted} />}
             {row.settings.pinned && <Icon name="pin" label={t.pinned} />}
-            {isMuted(row) && <Icon name="mute" label={t.muted} />}
+            {inbox.isMuted(row) && <Icon name="mute" label={t.muted} />}
             <time>{formatShort(row.last_ts_ms)}</time>
           </span>
           <span class="line">
@@ -47,7 +48,7 @@ export function InboxRow({ row }: { row: Row }) {
             {count === 0 && row.settings.marked_unread && (
               <span class="unread-dot" role="img" aria-label={t.filters.unread} />
             )}
-            <Badge count={count} label={t.newMessages(count)} muted={isMuted(row)} />
+            <Badge count={count} label={t.newMessages(count)} muted={inbox.isMuted(row)} />
           </span>
         </span>
       </a>
@@ -58,7 +59,7 @@ export function InboxRow({ row }: { row: Row }) {
 function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
   const draft = id !== openId() && savedText(id);
   if (failures(id).length > 0 || isStalled(id)) return <em>{t.notSent}</em>;
-  if (typingUsers(id).length > 0) return <em class="clip">{typingLine(id)}</em>;
+  if (chat.typing.usersIn(id).length > 0) return <em class="clip">{typingLine(id)}</em>;
   if (draft)
     return (
       <>

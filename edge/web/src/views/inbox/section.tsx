@@ -1,5 +1,7 @@
+import { isUnread } from "@hearth/client/state";
 import { useState } from "preact/hooks";
-import { isMuted, isUnread, type Row } from "../../model/inbox.ts";
+import { inbox } from "../../model/chat.ts";
+import type { Row } from "../../model/inbox.ts";
 import { openId } from "../../route.ts";
 import { storedSignal } from "../../storage/local.ts";
 import { t } from "../../text/language.ts";
@@ -19,7 +21,8 @@ export function Section({ name, rows }: { name: keyof typeof t.sections; rows: R
   const toggle = () => {
     collapsed.value = { ...collapsed.value, [name]: !isCollapsed };
   };
-  const stays = (row: Row) => row.conversation_id === openId() || (isUnread(row) && !isMuted(row));
+  const stays = (row: Row) =>
+    row.conversation_id === openId() || (isUnread(row) && !inbox.isMuted(row));
   return (
     <section aria-label={t.sections[name]}>
       <h2>

@@ -1,12 +1,14 @@
 // The inbox with its filters, and a footer with the user's own avatar and settings.
 
+import { isUnread } from "@hearth/client/state";
 import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
+import { chat, inbox } from "../../model/chat.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import * as inbox from "../../model/inbox.ts";
-import { nameOf, ownPresence, ownProfile } from "../../model/people.ts";
+import { type Row as InboxRow, matchesTitle, sections, usesEncryption } from "../../model/inbox.ts";
+import { nameOf, ownPresence } from "../../model/people.ts";
 import { mayCreate } from "../../model/rights.ts";
 import { isAdmin } from "../../model/roles.ts";
 import { navigate, openId, paths } from "../../route.ts";
@@ -23,9 +25,9 @@ import { Places } from "./places.tsx";
 import { Rows, Section } from "./section.tsx";
 
 const FILTERS = {
-  all: (row: inbox.Row) => !row.settings.archived,
-  unread: (row: inbox.Row) => !row.settings.archived && inbox.isUnread(row),
-  archive: (row: inbox.Row) => row.settings.archived,
+  all: (row: InboxRow) => !row.settings.archived,
+  unread: (row: InboxRow) => !row.settings.archived && isUnread(row),
+  archive: (row: InboxRow) => row.settings.archived,
 };
 type Filter = keyof typeof FILTERS;
 
@@ -46,7 +48,7 @@ export function Sidebar() {
           />
         )}
       </header>
-      {inbox.usesEncryption() && !isEncrypted(openId() ?? "") && <SetUpNotice />}
+      {usesEncryption() && !isEncrypted(openId() ?? "") && <SetUpNotice />}
       <Inbox />
       <footer>
         <Avatar user={me} withPresence />
@@ -55,7 +57,7 @@ export function Sidebar() {
             <bdi>{nameOf(me)}</bdi>
           </strong>
           <span class="hint clip">
-            {ownProfile.value?.status_text ?? t.presence[ownPresence()]}
+            {chat.people.me.value?.status_text ?? t.presence[ownPresence()]}
           </span>
         </span>
         {isAdmin.value && (
@@ -76,8 +78,8 @@ function Inbox() {
   const [filter, setFilter] = useState<Filter>("all");
   const [query, setQuery] = useState("");
   const all = inbox.sorted.value;
-  const rows = all.filter(query ? (row) => inbox.matchesTitle(row, query) : FILTERS[filter]);
-  const { groups, direct } = inbox.sections(rows);
+  const rows = all.filter(query ? (row) => matchesTitle(row, query) : FILTERS[filter]);
+  const { groups, direct } = sections(rows);
   const openFirst = (event: Event) => {
     event.preventDefault();
     if (rows[0]) navigate(paths.conversation(rows[0].conversation_id));

@@ -3,16 +3,9 @@
 import type { GroupEntry } from "@hearth/client";
 import { useEffect } from "preact/hooks";
 import { http, me } from "../../connection/session.ts";
-import * as inbox from "../../model/inbox.ts";
+import { chat, inbox } from "../../model/chat.ts";
 import { toastOnError } from "../../model/notices.ts";
-import {
-  nameOf,
-  presence,
-  presenceText,
-  profile,
-  readDirectory,
-  watch,
-} from "../../model/people.ts";
+import { nameOf, presenceText, profile, readDirectory, watch } from "../../model/people.ts";
 import { may, mayWriteTo } from "../../model/rights.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
@@ -116,7 +109,7 @@ export function People() {
 
 function Person({ user }: { user: string }) {
   const { bot, status_text } = profile(user) ?? {};
-  const { state = "offline", last_seen_ms } = presence.value.get(user) ?? {};
+  const { state = "offline", last_seen_ms } = chat.people.presence(user).value ?? {};
   // A hidden presence also reads as offline.
   const isKnown = state !== "offline" || last_seen_ms;
   const facts = [user === me ? t.you : isKnown && presenceText(user), bot && t.bot, status_text];

@@ -1,11 +1,11 @@
 // The parts that the lists of threads, mentions, groups and people share.
 
+import { Pages, type ReadPage } from "@hearth/client/state";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { online } from "../../connection/session.ts";
 import { autoFocus } from "../../model/focus.ts";
 import { errorText } from "../../model/notices.ts";
-import { Pages, type ReadPage } from "../../model/pages.ts";
 import { type ListName, navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { IconButton } from "../controls/icon.tsx";

@@ -3,11 +3,11 @@
 import type { ClientEvent, MentionsResponse } from "@hearth/client";
 import { useEffect } from "preact/hooks";
 import { http } from "../../connection/session.ts";
-import * as inbox from "../../model/inbox.ts";
+import { inbox, threads } from "../../model/chat.ts";
+import { usesEncryption } from "../../model/inbox.ts";
 import { mentionsMe } from "../../model/mentions.ts";
 import { coalesce } from "../../model/schedule.ts";
 import { onEvent } from "../../model/start.ts";
-import * as threads from "../../model/threads.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Frame, Items, MESSAGES_PAGE, usePages } from "./frame.tsx";
@@ -37,7 +37,7 @@ export function Mentions() {
   }, []);
   return (
     <Frame name="mentions">
-      {inbox.usesEncryption() && <p class="hint">{t.encryptedMentions}</p>}
+      {usesEncryption() && <p class="hint">{t.encryptedMentions}</p>}
       <Items pages={pages} empty={t.noMentions}>
         {(entry) => <Mention key={keyOf(entry)} {...entry} />}
       </Items>

@@ -1,12 +1,13 @@
 // A message outside its conversation. The server's lists contain only its seq.
 
 import type { MessagePayload as Message } from "@hearth/client";
+import { applyChange } from "@hearth/client/state";
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { me, online } from "../../connection/session.ts";
-import { applyChange } from "../../model/changes.ts";
+import { inbox } from "../../model/chat.ts";
 import { readMessage } from "../../model/conversation.ts";
-import * as inbox from "../../model/inbox.ts";
+import { titleOf } from "../../model/inbox.ts";
 import { excerpt } from "../../model/mentions.ts";
 import { errorText } from "../../model/notices.ts";
 import { isBlocked, nameOf } from "../../model/people.ts";
@@ -77,7 +78,7 @@ export function Summary({ message, error, conversation = "", timeMs, children }:
           </strong>
           {row && (
             <bdi class="hint clip">
-              {row.counterpart === message?.sender ? t.kinds.direct : inbox.title(row)}
+              {row.counterpart === message?.sender ? t.kinds.direct : titleOf(row)}
             </bdi>
           )}
           {message && <time class="hint">{formatShort(timeMs ?? message.ts_ms)}</time>}

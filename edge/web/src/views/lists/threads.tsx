@@ -1,9 +1,10 @@
 // The threads that the user follows, and all threads of one conversation.
 
+import type { Followed } from "@hearth/client/state";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
+import { threads } from "../../model/chat.ts";
 import { toastOnError } from "../../model/notices.ts";
-import * as threads from "../../model/threads.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { Badge } from "../controls/badge.tsx";
@@ -72,7 +73,7 @@ export function ConversationThreads({ id }: { id: string }) {
   );
 }
 
-function MarkAllRead({ unread }: { unread: threads.Followed[] }) {
+function MarkAllRead({ unread }: { unread: Followed[] }) {
   if (unread.length === 0) return null;
   return (
     <button type="button" class="chip" onClick={() => toastOnError(threads.markAllRead(unread))}>

@@ -1,10 +1,10 @@
 // The actions available on a message. The toolbar, the menu and the shortcuts all use this list.
 
 import type { MessagePayload as Message } from "@hearth/client";
+import { reaction } from "@hearth/client/state";
 import { http, me, state } from "../../connection/session.ts";
 import { isEmbedded, onlyConversation } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
-import { reaction } from "../../model/changes.ts";
 import { withNames } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { enqueue } from "../../model/outbox.ts";

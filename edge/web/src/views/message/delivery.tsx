@@ -2,8 +2,8 @@
 
 import type { MessagePayload as Message, OutboxEntry } from "@hearth/client";
 import { tabs } from "../../connection/session.ts";
+import { chat } from "../../model/chat.ts";
 import type { Conversation } from "../../model/conversation.ts";
-import { entries } from "../../model/outbox.ts";
 import { listNames, nameOf } from "../../model/people.ts";
 import { isolate, language, t } from "../../text/language.ts";
 import { Icon, type IconName } from "../controls/icon.tsx";
@@ -46,7 +46,7 @@ export function DeliveryWarning({ conversation: { id, recipients }, message, ent
   // Only the first entry has the reason, which holds up those after it too.
   const wait =
     entry?.status === "queued" &&
-    entries.value.find((it) => it.conversation === id && it.waiting)?.waiting;
+    chat.outbox.value.find((it) => it.conversation === id && it.waiting)?.waiting;
   if (wait)
     return (
       <p class="delivery-warning">

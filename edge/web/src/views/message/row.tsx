@@ -6,12 +6,12 @@ import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { isCompact } from "../../model/appearance.ts";
+import { threads } from "../../model/chat.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import { mentionsMe } from "../../model/mentions.ts";
 import { toastOnError } from "../../model/notices.ts";
 import { APP, isBlocked, nameOf } from "../../model/people.ts";
 import type { Row } from "../../model/rows.ts";
-import { unreadThread } from "../../model/threads.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { daysBetween, formatDay, formatTime } from "../../text/time.ts";
@@ -265,7 +265,7 @@ function ReactionsAndReplies({ pane: { conversation, timeline }, message }: Prop
         <a class="chip accent" href={paths.thread(conversation.id, message.seq)}>
           <Icon name="thread" />
           {t.replies(replies)}
-          {unreadThread(conversation.id, message.seq) && (
+          {threads.unreadThread(conversation.id, message.seq) && (
             <span class="unread-dot" role="img" aria-label={t.newReplies} />
           )}
         </a>

@@ -1,7 +1,9 @@
-// Applies changes to messages. The functions are pure and idempotent, because a history page may
-// already include the change.
+/**
+ * Applies changes to messages. The functions are pure and idempotent, because a history page may
+ * already include the change.
+ */
 
-import type { EventOf, MessagePayload as Message, Operation, ReactionEntry } from "@hearth/client";
+import type { EventOf, MessagePayload as Message, Operation, ReactionEntry } from "../index.ts";
 
 export type Change = EventOf<"message" | "edited" | "deleted" | "reaction" | "updated">;
 

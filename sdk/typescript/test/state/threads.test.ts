@@ -1,10 +1,11 @@
 import { expect, test, vi } from "vitest";
-import { followed, refresh, unread } from "./threads.ts";
+import type { Chat } from "../../src/state/chat.ts";
+import { Tasks } from "../../src/state/tasks.ts";
+import { Threads } from "../../src/state/threads.ts";
 
-const get = vi.hoisted(() => vi.fn());
-vi.mock("./encryption.ts", () => ({}));
-vi.mock("../connection/session.ts", () => ({ http: { get } }));
-vi.mock("../route.ts", () => ({ route: { value: { view: "home" } } }));
+const get = vi.fn();
+const threads = new Threads({ client: { http: { get } }, tasks: new Tasks() } as unknown as Chat);
+const { followed, unread } = threads;
 
 test("an old unread thread is counted, and a reload reads no further than that", async () => {
   const all = Array.from({ length: 1_000 }, (_, seq) => ({
@@ -17,7 +18,7 @@ test("an old unread thread is counted, and a reload reads no further than that",
     const end = cursor + limit;
     return { threads: all.slice(cursor, end), next: end < all.length ? end : null };
   });
-  await refresh();
+  await threads.refresh();
   expect(unread.value).toMatchObject([{ seq: 250 }]);
   get.mockClear();
   await followed.reload();

@@ -1,6 +1,6 @@
-// A list that the server returns in pages, each with the cursor of the next.
+/** A list that the server returns in pages, each with the cursor of the next. */
 
-import { signal } from "@preact/signals";
+import { type Signal, signal } from "@preact/signals-core";
 
 export type ReadPage<T> = (cursor?: string) => Promise<{ items: T[]; next?: string | null }>;
 
@@ -15,7 +15,7 @@ interface State<T> {
 }
 
 export class Pages<T> {
-  readonly state = signal<State<T>>({});
+  readonly state: Signal<State<T>> = signal({});
   isLoading = false;
   private pageCount = 1;
   private requestId = 0;

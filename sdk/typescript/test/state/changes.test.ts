@@ -1,6 +1,6 @@
-import type { MessagePayload } from "@hearth/client";
 import { expect, test } from "vitest";
-import { applyChange, type Change } from "./changes.ts";
+import type { MessagePayload } from "../../src/index.ts";
+import { applyChange, type Change } from "../../src/state/changes.ts";
 
 test("an edit never appears under the name of another sender", () => {
   const listed = { seq: 1, sender: "bob", body: "", body_kind: "not_authentic" } as MessagePayload;

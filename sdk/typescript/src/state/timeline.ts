@@ -1,16 +1,18 @@
-// A bounded window without gaps on the messages of a conversation or a thread. Each update changes
-// only one end, which the list requires to keep its scroll position.
+/**
+ * A bounded window without gaps on the messages of a conversation or a thread. Each update changes
+ * only one end, which the list requires to keep its scroll position.
+ */
 
-import type { HistoryResponse, MessagePayload as Message, Page } from "@hearth/client";
-import { batch, signal } from "@preact/signals";
+import { batch, type Signal, signal } from "@preact/signals-core";
+import type { HistoryResponse, MessagePayload as Message, Page } from "../index.ts";
 import { applyChange, type Change } from "./changes.ts";
-import { coalesce } from "./schedule.ts";
 
 export const PAGE = 100;
 /** The protocol's largest page, for crossing replies that the list does not show. */
 const PAGE_MAX = 200;
 export const MESSAGES_MAX = 400;
 const RECENT_MAX = 512;
+const TRIM_DELAY_MS = 250;
 
 export interface Window {
   messages: Message[];
@@ -29,14 +31,16 @@ export interface Target {
 }
 
 export class Timeline {
-  readonly window = signal<Window | undefined>(undefined);
+  /** Undefined until the first page or the cache has been read. */
+  readonly window: Signal<Window | undefined> = signal();
   /** Each jump has a new `key`, which remounts the list. */
-  readonly target = signal<Target & { key: number }>({ key: 0 });
-  readonly loading = signal(false);
+  readonly target: Signal<Target & { key: number }> = signal({ key: 0 });
+  /** Whether `extend` is running. */
+  readonly loading: Signal<boolean> = signal(false);
   /** The first seq that the group's history visibility lets the user read. */
-  readonly firstVisibleSeq = signal(1);
+  readonly firstVisibleSeq: Signal<number> = signal(1);
   /** The first message that was unread when the user opened the list or returned to the tab. */
-  readonly firstUnread = signal<number | undefined>(undefined);
+  readonly firstUnread: Signal<number | undefined> = signal();
   /** The highest `ver` that the window reflects. */
   ver = 0;
   /** The seq of the message at the top of the view. Undefined if the reader is at the end. */
@@ -50,7 +54,7 @@ export class Timeline {
   private recent: Change[] = [];
   private jumpId = 0;
   private requested: Target = {};
-  private readonly trimSoon = coalesce(250, () => this.trim());
+  private trimTimer?: ReturnType<typeof setTimeout>;
 
   constructor(
     private readonly read: (page: Page) => Promise<HistoryResponse>,
@@ -122,6 +126,7 @@ export class Timeline {
     if (!this.window.value) await this.load(this.requested);
   }
 
+  /** Loads the page beyond one end. A window that has grown too large then loses its other end. */
   async extend(end: "older" | "newer"): Promise<void> {
     const older = end === "older";
     const boundarySeq = () => this.window.value?.messages.at(older ? 0 : -1)?.seq;
@@ -138,6 +143,8 @@ export class Timeline {
         await new Promise((retry) => setTimeout(retry, 10));
       const old = this.window.value;
       if (seq !== boundarySeq()) return;
+      // Without a list that reports its position, the reader is where they have asked for more.
+      if (!this.activity) this.position = older || has_more ? seq : undefined;
       if (older)
         this.show({ ...old, messages: [...messages, ...old.messages], hasOlder: has_more }, ver);
       else this.show({ ...old, messages: [...old.messages, ...messages], hasNewer: has_more }, ver);
@@ -189,7 +196,16 @@ export class Timeline {
         messages.push(change.payload);
       else if (!this.thread && seq > last) return { ...window, messages, hasNewer: true };
     }
-    return { ...window, messages };
+    const isSame = messages.every((message, index) => message === window.messages[index]);
+    return isSame ? window : { ...window, messages };
+  }
+
+  private trimSoon(): void {
+    if (this.trimTimer || (this.window.value?.messages.length ?? 0) <= MESSAGES_MAX) return;
+    this.trimTimer = setTimeout(() => {
+      this.trimTimer = undefined;
+      this.trim();
+    }, TRIM_DELAY_MS);
   }
 
   /** Drops hidden replies, and then messages from the end that is farther from the reader. */

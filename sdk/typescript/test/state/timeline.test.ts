@@ -1,8 +1,8 @@
-import type { MessagePayload, Page } from "@hearth/client";
 import { expect, test, vi } from "vitest";
-import type { Change } from "./changes.ts";
-import { rowsOf } from "./rows.ts";
-import { MESSAGES_MAX, Timeline } from "./timeline.ts";
+import type { MessagePayload, Page } from "../../src/index.ts";
+import type { Change } from "../../src/state/changes.ts";
+import { rowsOf } from "../../src/state/rows.ts";
+import { MESSAGES_MAX, Timeline } from "../../src/state/timeline.ts";
 
 const HEAD = 1_000;
 const origin = { epoch: 1, sender: "bob", ts_ms: 0 };
