@@ -10,7 +10,7 @@ vi.mock("../../connection/session.ts", () => ({
   scoped: String,
 }));
 vi.mock("../../identity/config.ts", () => ({ config: { value: { accounts: ["team"] } } }));
-vi.mock("../../model/inbox.ts", () => ({}));
+vi.mock("../../model/chat.ts", () => ({}));
 vi.mock("../../model/people.ts", () => ({ namedUsers: () => [], nameOf: String }));
 vi.mock("../../text/admin.ts", () => ({}));
 vi.mock("../../text/language.ts", () => ({ t: { unnamedUser: String } }));
