@@ -1,4 +1,4 @@
-// How the page names and arranges the rows of the SDK's inbox.
+// Titles, filters and sections for the rows of the SDK's inbox.
 
 import type { InboxEntry as Row } from "@hearth/client";
 import { computed } from "@preact/signals";

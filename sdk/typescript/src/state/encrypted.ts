@@ -1,4 +1,4 @@
-/** What the state must know about encrypted conversations. It needs no keys. */
+/** Helpers for encrypted conversations that need no keys. */
 
 import { isEncrypted, type MessagePayload } from "../index.ts";
 
