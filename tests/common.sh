@@ -126,10 +126,14 @@ build_tests() { # TESTS
 
 # Runs the programs that contain a list of tests, with options that must select exactly those tests.
 run_programs() { # TESTS LIBTEST_OPTION...
-    local log passed failed wanted code=0
+    local log passed failed wanted limit=() code=0
     wanted=$(grep -c . <<<"$1") || { echo 'no test is selected' >&2 && return 1; }
     log=$(mktemp)
-    cargo_test "$1" --quiet --no-fail-fast -- --format pretty "${@:2}" | tee "$log" || code=$?
+    # In CI, a test that hangs fails with its name instead of using up the time of the whole run.
+    [ -z "${HEARTH_CI:-}" ] || limit=(--config "target.'cfg(all())'.runner='timeout --foreground 25m'")
+    cargo_test "$1" "${limit[@]}" --quiet --no-fail-fast -- --format pretty "${@:2}" | tee "$log" || code=$?
+    awk '/ has been running for / { slow[$2] } / \.\.\. [a-zA-Z]/ { delete slow[$2] }
+        END { for (name in slow) print "did not finish: " name }' "$log"
     read -r passed failed < <(awk '/^test result: / { p += $4; f += $6 } END { print p + 0, f + 0 }' "$log")
     rm "$log"
     echo "$passed passed, $failed failed"

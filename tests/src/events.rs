@@ -54,6 +54,8 @@ impl Events {
 
     /// Returns the next event, or `None` at the end of the stream.
     pub async fn next(&mut self) -> Option<Value> {
+        // Heartbeats must not extend the wait.
+        let deadline = tokio::time::Instant::now() + crate::HANG_TIMEOUT;
         loop {
             while let Some((event, rest)) = self.text.split_once("\n\n") {
                 let (event, rest) = (event.to_owned(), rest.to_owned());
@@ -68,7 +70,7 @@ impl Events {
                     return Some(serde_json::from_str(&data).expect("JSON"));
                 }
             }
-            let frame = tokio::time::timeout(crate::HANG_TIMEOUT, self.body.frame()).await;
+            let frame = tokio::time::timeout_at(deadline, self.body.frame()).await;
             let data = frame.expect("timed out waiting for an event")?.ok()?.into_data().ok()?;
             self.text.push_str(std::str::from_utf8(&data).expect("each frame is valid UTF-8"));
         }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::{self, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
@@ -155,14 +156,15 @@ impl Socket {
         if let Some(frame) = self.skipped.pop_front() {
             return Received::Frame(frame);
         }
-        self.read().await
+        self.read("a frame", Instant::now() + HANG_TIMEOUT).await
     }
 
-    async fn read(&mut self) -> Received {
+    /// A wait has one deadline, because the server's pings would restart a timeout for ever.
+    async fn read(&mut self, description: &str, deadline: Instant) -> Received {
         loop {
-            let message = tokio::time::timeout(HANG_TIMEOUT, self.stream.next())
-                .await
-                .expect("a frame arrives in time");
+            let Ok(message) = timeout_at(deadline, self.stream.next()).await else {
+                panic!("timed out waiting for {description}; buffered frames: {:?}", self.skipped)
+            };
             match message {
                 Some(Ok(Message::Text(text))) => {
                     return Received::Frame(serde_json::from_str(&text).expect("JSON"));
@@ -192,8 +194,9 @@ impl Socket {
         if let Some(index) = self.skipped.iter().position(&predicate) {
             return self.skipped.remove(index).expect("it is there");
         }
+        let deadline = Instant::now() + HANG_TIMEOUT;
         loop {
-            match self.read().await {
+            match self.read(description, deadline).await {
                 Received::Frame(frame) if predicate(&frame) => return frame,
                 Received::Frame(frame) => self.skipped.push_back(frame),
                 Received::Closed(code) => {
@@ -208,8 +211,9 @@ impl Socket {
 
     /// Reads until the connection closes, and returns the close code.
     pub async fn until_closed(&mut self) -> Option<u16> {
+        let deadline = Instant::now() + HANG_TIMEOUT;
         loop {
-            if let Received::Closed(code) = self.read().await {
+            if let Received::Closed(code) = self.read("the close", deadline).await {
                 return code;
             }
         }
