@@ -207,6 +207,8 @@ test("a commit that the members cannot process leads to a new group", async ({ d
   ann.intercept = (_, send) => send();
 
   await Promise.all([bob.start(), cat.start()]);
+  // A conversation without new messages is read only when it is used.
+  await Promise.all([bob.encryption.sync(id), cat.encryption.sync(id)]);
   await expect.poll(async () => (await bob.group(id)).generation).toBe(1);
   await bob.send(id, "after");
   await dan.start();

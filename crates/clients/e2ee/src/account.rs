@@ -51,7 +51,7 @@ pub struct OwnDevice {
     pub is_waiting: bool,
 }
 
-/// What the account knows about the backup.
+/// The state of the backup that the account needs.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct BackupStatus {
     /// Whether the user has created a recovery code or approved a device.

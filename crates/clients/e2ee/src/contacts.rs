@@ -157,7 +157,7 @@ impl Contact {
         }
     }
 
-    /// Of two concurrent decisions, a verification wins.
+    /// A verification takes precedence over a concurrent decision.
     fn decision(&self) -> (u64, &[Bytes]) {
         (self.decisions, &self.verified)
     }

@@ -175,8 +175,7 @@ impl Device {
                 && if has_parts { backup.index.gap_seq == 0 } else { !is_continuous };
             let messages = backup.imported + snapshot.unwrap_or_default();
             let message = format!(
-                "{messages} messages were restored, but parts of the backup were deleted, have \
-                 expired or are damaged"
+                "{messages} messages were restored, but parts of the backup are gone or damaged"
             );
             if is_complete { Ok(messages) } else { Err(Error::new("backup_incomplete", message)) }
         })

@@ -87,7 +87,7 @@ impl Replica<'_> {
     fn take_place(&mut self, message: &Message, it: &Authentic) -> bool {
         let Content { client_msg_id, order, edit_of, .. } = &it.content;
         let id = short_id(&message.sender, client_msg_id);
-        let recent = &mut self.state.recent;
+        let recent = &self.state.recent;
         if edit_of.is_some()
             || message.client_msg_id.as_ref() != Some(client_msg_id)
             || recent.iter().any(|(_, other)| *other == id || order.before.contains(other))
@@ -104,8 +104,28 @@ impl Replica<'_> {
                 last.clone_from(order);
             }
         }
-        recent.insert(0, (message.seq, id));
+        self.remember(message.seq, id);
+        true
+    }
+
+    fn remember(&mut self, seq: u64, id: u64) {
+        let recent = &mut self.state.recent;
+        let newer = recent.iter().take_while(|(other, _)| *other > seq).count();
+        recent.insert(newer, (seq, id));
         recent.truncate(RECENT_MAX);
+    }
+
+    /// Like [`Self::take_place`], for a message from the backup. A server can show the user's devices
+    /// the same message at different positions.
+    pub(crate) fn take_imported_place(&mut self, seq: u64, message: &Stored) -> bool {
+        let Some(client_msg_id) = &message.client_msg_id else { return true };
+        let id = short_id(&message.sender, client_msg_id);
+        if let Some((known_seq, _)) = self.state.recent.iter().find(|(_, other)| *other == id) {
+            return *known_seq == seq;
+        }
+        if seq <= self.state.last_seq {
+            self.remember(seq, id);
+        }
         true
     }
 

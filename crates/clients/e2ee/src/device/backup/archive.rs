@@ -138,7 +138,9 @@ impl Device {
             // This device would still have a message that it has received, unless it was deleted.
             let has_received = replica.state.has_received(seq, message.ver);
             let known = replica.messages.get(seq).await?;
-            if known.map_or(!has_received, |known| message.improves_on(known)) {
+            if known.map_or(!has_received, |known| message.improves_on(known))
+                && replica.take_imported_place(seq, &message)
+            {
                 replica.store(seq, message).await?;
                 // It may have been deleted since.
                 let unpruned = replica.state.unpruned_seq.get_or_insert(u64::MAX);

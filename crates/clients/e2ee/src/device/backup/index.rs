@@ -1,4 +1,4 @@
-//! What this device knows about the parts of the backup.
+//! This device's index of the backup's parts.
 
 use std::collections::BTreeSet;
 

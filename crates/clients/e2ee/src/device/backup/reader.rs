@@ -53,7 +53,7 @@ impl Backup<'_> {
                 }
             }
             if manifest.parts.is_empty() && is_group_gone && self.index.is_shared {
-                // Nobody can tell what other devices had added.
+                // The parts that other devices had added are unknown.
                 lost_seq = u64::MAX;
             } else if manifest.parts.is_empty() {
                 lost_seq = self.status.group.as_ref().map_or(0, |_| lost_seq.max(1));
