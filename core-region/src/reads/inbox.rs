@@ -238,8 +238,10 @@ impl Pages {
             retry_within(READ_TIMEOUT, || store.inbox_previews(user, blocked, &lines)).await?;
         for (item, preview) in filled.into_iter().zip(previews) {
             item.preview = preview;
-            let own = threads.iter().filter(|thread| thread.conversation == item.conversation);
-            item.preview.replies = own.map(|thread| thread.unread).sum();
+            for thread in threads.iter().filter(|thread| thread.conversation == item.conversation) {
+                item.preview.replies += thread.unread;
+                item.preview.mentions = item.preview.mentions.saturating_sub(thread.mentions);
+            }
         }
         Ok(())
     }

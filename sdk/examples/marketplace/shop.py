@@ -26,13 +26,13 @@ hearth = Hearth(os.environ["EDGES"].split(","), "https://shop.example", Path("ke
 @app.cli.command()
 @click.argument("webhook_url")
 def setup(webhook_url):
-    """Names the shop and its users, and subscribes to new messages."""
+    """Names the shop and its users, and subscribes to new messages and digests."""
     hearth.request("PATCH", "/v1/users/me", {"display_name": "Shop"})
     for user, name in NAMES.items():
         hearth.request("PATCH", "/v1/users/me", {"display_name": name}, user=user)
     for earlier in hearth.request("GET", "/v1/subscriptions")["subscriptions"]:
         hearth.request("DELETE", f"/v1/subscriptions/{earlier['subscription_id']}")
-    subscription = {"url": webhook_url, "events": ["message.new"]}
+    subscription = {"url": webhook_url, "events": ["message.new", "user.offline_digest"]}
     created = hearth.request("POST", "/v1/subscriptions", subscription, attempts=1)
     Path("webhook.secret").write_text(created["secret"])
 
@@ -112,7 +112,16 @@ def webhook():
             # An event can arrive twice, and a language model may word its second reply differently.
             if error.code != "client_msg_id_reused":
                 raise
+    if event["type"] == "user.offline_digest":
+        tell(event["payload"])
     return "", 204
+
+
+def tell(digest):
+    """Writes to a file. A real shop would send an email or an SMS."""
+    with open("mail.txt", "a") as mail:
+        for chat in digest["conversations"]:
+            print(f"To {digest['user_id']}: you have unread messages in {chat['external_id']}", file=mail)
 
 
 def advice(order):

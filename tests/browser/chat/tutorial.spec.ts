@@ -93,7 +93,7 @@ test("the tutorial works when it is followed literally", async ({ browser }) => 
       expect(await shell?.run(commands.join("")), step).toBe(blocks(step, "text").join(""));
     }
   };
-  expect(steps).toHaveLength(10);
+  expect(steps).toHaveLength(11);
   shell = new Shell();
 
   await follow(1, 2);
@@ -107,10 +107,10 @@ test("the tutorial works when it is followed literally", async ({ browser }) => 
   await follow(4, 5);
   await send(bob, "My number is 020 7946 0958");
   await expect(bob.getByText("Please do not share phone numbers.").first()).toBeVisible();
-  await follow(6, 7, 8);
+  await follow(6, 7, 8, 9);
   for (const text of ["has been shipped", "within 14 days", "You get a refund."])
     await expect(bob.getByRole("article").filter({ hasText: text })).toHaveCount(1);
   for (const context of browser.contexts()) await context.close();
   await followRecipes(shell);
-  await follow(9);
+  await follow(10);
 });

@@ -7,7 +7,7 @@ use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 
-use super::user::{sign_in, sign_in_at};
+use super::user::{has_seq, sign_in, sign_in_at, with_device};
 
 const SETTINGS: &str = "[push]\ngrace_ms = 500\nemail_after_s = 3\n";
 
@@ -82,6 +82,32 @@ async fn the_webhook_needs_neither_smtp_nor_an_address() {
     let event = receivers.wait_for("sms", |it| it["payload"]["payload"]["user_id"] == "cat").await;
     let listed = &event["payload"]["payload"]["conversations"][0];
     assert_eq!(json!([listed["mentions"], listed["last_seq"]]), json!([1, 2]));
+
+    // Every message in an application's group counts, but not in a user's.
+    let buyer = with_device(&mesh, "buyer", receivers.browser("buyer")).await;
+    let app = User::with_token(mesh.edge("eu-west"), mesh.token("app:"));
+    let order = json!({"name": "Order", "external_id": "o-7", "members": ["ann", "buyer"]});
+    let (order, chatter) = (app.create_group(order).await, ann.group(&["buyer"]).await);
+    for id in [&chatter, &order] {
+        buyer.until_joined(id).await;
+        ann.send(id, "it has shipped").await;
+    }
+    ann.send(&order, "here is the link").await;
+    let event =
+        receivers.wait_for("sms", |it| it["payload"]["payload"]["user_id"] == "buyer").await;
+    let listed = json!({"conversation_id": order, "external_id": "o-7", "kind": "group",
+                        "unread": 2, "mentions": 0, "last_seq": 2});
+    assert_eq!(event["payload"]["payload"]["conversations"], json!([listed]));
+    assert_eq!(receivers.wait_for("buyer", has_seq(2)).await["payload"]["external_id"], "o-7");
+
+    // So does a reply in the buyer's own thread, even at the level `mentions`.
+    let settings = format!("/v1/conversations/{order}/settings");
+    buyer.request_ok("PATCH", &settings, json!({"notify": "mentions"})).await;
+    let root = buyer.send(&order, "when?").await;
+    ann.send_fields(&order, json!({"body": "today", "thread": root})).await;
+    receivers
+        .wait_for("sms", |it| it["payload"]["payload"]["conversations"][0]["last_seq"] == 4)
+        .await;
 }
 
 fn with_address(mesh: &Mesh, tenant: &str, name: &str, mailbox: &str) -> User {

@@ -39,6 +39,7 @@ async fn a_reply_notifies_the_followers_who_have_not_read_its_thread() {
     tokio::join!(read(follower, None), read(reader, Some(1)));
     let push = receivers.wait_for("follower", has_seq(2)).await;
     assert_eq!(json!([push["payload"]["thread"], push["payload"]["badge"]]), json!([1, 1]));
+    receivers.wait_for("quiet", has_seq(2)).await;
     read(follower, Some(1)).await;
     let is_cleared = |push: &Value| {
         let data = &push["payload"]["data"];
@@ -47,8 +48,14 @@ async fn a_reply_notifies_the_followers_who_have_not_read_its_thread() {
     receivers.wait_for("tablet", is_cleared).await;
 
     ann.mention(&group, "@all", &["all:"]).await;
-    for (name, badge) in [("reader", 2), ("former", 2), ("quiet", 1), ("bystander", 2)] {
+    for (name, badge) in [("reader", 2), ("former", 2), ("quiet", 2), ("bystander", 2)] {
         assert_eq!(receivers.wait_for(name, has_seq(3)).await["payload"]["badge"], badge, "{name}");
-        assert!(!receivers.sent_to(name).iter().any(has_seq(2)), "{name}");
+        assert_eq!(receivers.sent_to(name).iter().any(has_seq(2)), name == "quiet", "{name}");
     }
+
+    // A mention in a reply counts once, and the default level does not silence a direct message.
+    ann.send_fields(&group, json!({"body": "@quiet", "thread": 1, "mentions": ["quiet"]})).await;
+    assert_eq!(receivers.wait_for("quiet", has_seq(4)).await["payload"]["badge"], 3);
+    ann.send(&ann.direct("quiet").await, "psst").await;
+    receivers.wait_for("quiet", |push| push["payload"]["body"] == "psst").await;
 }

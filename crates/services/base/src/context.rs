@@ -26,8 +26,8 @@ use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
 use wire::{
-    ConversationId, Durability, ErrorCode, NodeId, NodeRole, Position, RegionId, ShardId, Subject,
-    TenantId, UserId, ZoneId,
+    ConversationId, ConversationKind, Durability, ErrorCode, NodeId, NodeRole, Position, RegionId,
+    ShardId, Subject, TenantId, UserId, ZoneId,
 };
 
 use crate::cache::Cache;
@@ -38,8 +38,8 @@ use crate::owners::{Owners, REQUEST_TIMEOUT, unavailable};
 use crate::table::Table;
 use crate::table_index::TableIndex;
 
-/// Maximum number of conversations whose tenant is cached.
-const TENANTS_MAX: usize = 65_536;
+/// Maximum number of conversations whose origin is cached.
+const ORIGINS_MAX: usize = 65_536;
 /// Maximum number of groups whose external id is cached.
 const EXTERNAL_IDS_MAX: usize = 16_384;
 /// An external id never changes, but it is erased with its group.
@@ -102,8 +102,15 @@ pub struct ServiceContext {
     pub(crate) suspended: Arc<Mutex<LruCache<TenantId, Suspended>>>,
     owners: Arc<Owners>,
     table_indexes: Arc<BTreeMap<ZoneId, Arc<TableIndex>>>,
-    tenants: Arc<Cache<ConversationId, TenantId>>,
+    origins: Arc<Cache<ConversationId, Origin>>,
     external_ids: Arc<Cache<(TenantId, ConversationId), Option<SmolStr>>>,
+}
+
+/// The facts of a conversation that never change.
+#[derive(Clone)]
+struct Origin {
+    tenant: TenantId,
+    is_created_by_app: bool,
 }
 
 impl ServiceContext {
@@ -117,7 +124,7 @@ impl ServiceContext {
         let log_store = consumer::with_shared_polls(store.clone(), zones.collect(), &tasks);
         let owners =
             Arc::new(Owners::new(world.clone(), mesh.clone(), store.clone(), tasks.clone()));
-        let tenants = Arc::new(Cache::new(TENANTS_MAX, Duration::MAX));
+        let origins = Arc::new(Cache::new(ORIGINS_MAX, Duration::MAX));
         let mut context = Self {
             world,
             mesh_id,
@@ -136,7 +143,7 @@ impl ServiceContext {
             owners,
             table_indexes: Arc::default(),
             suspended: Arc::new(Mutex::new(LruCache::sparse(SUSPENSION_LISTS_MAX))),
-            tenants,
+            origins,
             external_ids: Arc::new(Cache::new(EXTERNAL_IDS_MAX, EXTERNAL_ID_TTL)),
         };
         let index = |zone| (zone, Arc::new(TableIndex::new(context.zone_table(zone))));
@@ -317,10 +324,9 @@ impl ServiceContext {
             return Ok(stored.tenant.clone());
         }
         if let Event::Created(created) = &change.event {
-            return self
-                .tenants
-                .get(change.conversation, async { Ok(created.tenant.clone()) })
-                .await;
+            let tenant = created.tenant.clone();
+            let origin = Origin { tenant, is_created_by_app: created.by.is_app() };
+            return Ok(self.origins.get(change.conversation, async { Ok(origin) }).await?.tenant);
         }
         self.tenant_of_chat(change.conversation).await
     }
@@ -328,12 +334,24 @@ impl ServiceContext {
     /// Like [`ServiceContext::tenant_of`], for a conversation that is known to exist.
     #[boxed_async]
     pub async fn tenant_of_chat(&self, id: ConversationId) -> Result<TenantId, Refusal> {
+        Ok(self.origin(id).await?.tenant)
+    }
+
+    /// Returns whether this is a group that the application's backend has created.
+    #[boxed_async]
+    pub async fn is_app_group(&self, id: ConversationId) -> Result<bool, Refusal> {
+        let Origin { tenant, is_created_by_app } = self.origin(id).await?;
+        let is_default = self.world.default_group_id(&tenant) == Some(id);
+        Ok(is_created_by_app && id.kind == ConversationKind::Group && !is_default)
+    }
+
+    async fn origin(&self, id: ConversationId) -> Result<Origin, Refusal> {
         let load = async {
             // Boxed, because every consumer would otherwise copy this large future for every message.
-            let read = Box::pin(self.read_tenant(id));
+            let read = Box::pin(self.read_origin(id));
             tokio::time::timeout(REQUEST_TIMEOUT, read).await.map_err(|_| unavailable())
         };
-        self.tenants.get(id, load).await
+        self.origins.get(id, load).await
     }
 
     /// Returns a group's external id, or `None` if it has none or does not exist in the tenant.
@@ -360,14 +378,15 @@ impl ServiceContext {
     }
 
     /// Polls the store until the conversation's first change is projected.
-    async fn read_tenant(&self, id: ConversationId) -> TenantId {
+    async fn read_origin(&self, id: ConversationId) -> Origin {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         loop {
             let rows = self.store.conversation(id).await.ok().flatten().unwrap_or_default();
+            let is_created_by_app = rows.facts.as_ref().is_some_and(|facts| facts.by.is_app());
             // A direct conversation can be closed without having been created.
             if let Some(tenant) = rows.facts.map(|it| it.tenant).or(rows.closed.map(|it| it.tenant))
             {
-                return tenant;
+                return Origin { tenant, is_created_by_app };
             }
             backoff.pause().await;
         }

@@ -17,7 +17,7 @@ section! {
         grace_ms: u32 = default("5000"),
         /// For each zone, the most content that a push may reveal: "none", "sender" or "full".
         zones: BTreeMap<String, PushPreview> = default("{}"),
-        /// Seconds that a user is offline with an unread direct message or mention before a digest
+        /// Seconds that a user is offline with an unread message before a digest
         /// is sent by email or as a `user.offline_digest` webhook.
         email_after_s: NonZeroU32 = default("900"),
         budget: Budget = nested(),

@@ -1,6 +1,6 @@
-//! Reports unread direct messages and mentions of users who stay offline, by email and as a
-//! `user.offline_digest` webhook. Messages are read with the user's permissions at the time of
-//! sending, so a digest reflects reads, edits, deletions, mutes and blocks.
+//! Reports unread direct messages, mentions and messages in an application's groups to users who stay
+//! offline, by email and as a `user.offline_digest` webhook. Messages are read with the user's
+//! permissions at the time of sending, so a digest reflects reads, edits, deletions, mutes and blocks.
 
 pub(crate) mod pending;
 pub(crate) mod subscriber;
@@ -12,8 +12,10 @@ use std::time::Duration;
 use serde_json::json;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
+use wire::change::Setting;
 use wire::command::{Actor, InboxItem, Refusal};
 use wire::message::Message;
+use wire::person::Notify;
 use wire::service::CallHead;
 use wire::{ConversationId, ConversationKind, TenantId};
 use xxhash_rust::xxh3::xxh3_128;
@@ -36,13 +38,15 @@ const HOOKS_TIMEOUT: Duration = Duration::from_secs(1);
 struct Unread {
     row: InboxItem,
     messages: Vec<(Item, Message)>,
+    /// Whether every unread message counts, and not only mentions.
+    counts_all: bool,
 }
 
 impl Unread {
-    /// Returns the number of unread direct messages or mentions, including earlier ones.
+    /// Returns the number of unread messages or mentions, including earlier ones.
     fn count(&self) -> u64 {
-        let is_direct = self.row.conversation.kind == ConversationKind::Direct;
-        let count = if is_direct { self.row.unread() } else { self.row.preview.mentions.into() };
+        let count =
+            if self.counts_all { self.row.unread() } else { self.row.preview.mentions.into() };
         count.max(self.messages.len() as u64)
     }
 }
@@ -157,25 +161,29 @@ async fn read(recipient: &Recipient, items: &[Item], now_ms: u64) -> Result<Vec<
         items.iter().filter(|it| it.is_waiting()).map(|it| it.conversation).collect();
     for id in ids {
         let Some(row) = recipient.inbox_item(id, 1).await? else { continue };
+        let is_app_group = recipient.shared.context.is_app_group(id).await?;
         let mut messages = Vec::new();
         for item in items {
             if item.conversation != id || !item.is_waiting() {
                 continue;
             }
             let Some(message) = recipient.message(id, item.seq).await? else { continue };
-            let candidate = [Candidate::new(&message)];
+            let is_followed = message.draft.thread.is_some();
+            let candidate = [Candidate { is_followed, ..Candidate::new(&message) }];
             let state = recipient.thread_states(id, &candidate).await?.pop();
             let is_unfollowed = state.is_some_and(|it| it.following == Some(false));
             if is_unfollowed || item.seq <= state.map_or(row.read_seq, |it| it.read_seq) {
                 continue;
             }
             let chosen = policy::choose(&candidate, user, row.settings, &blocked, now_ms);
-            if chosen.is_some_and(|it| it.class(id, user) != Class::Other) {
+            if chosen.is_some_and(|it| is_app_group || it.class(id, user) != Class::Other) {
                 messages.push((*item, message));
             }
         }
         if !messages.is_empty() {
-            unread.push(Unread { row, messages });
+            let counts_all = id.kind == ConversationKind::Direct
+                || (is_app_group && row.settings.level() == Notify::All);
+            unread.push(Unread { row, messages, counts_all });
         }
     }
     Ok(unread)
@@ -184,22 +192,31 @@ async fn read(recipient: &Recipient, items: &[Item], now_ms: u64) -> Result<Vec<
 /// Hands the event to the hooks service. It has no content, because it may wait there for a day.
 async fn announce(recipient: &Recipient, id: &str, unread: &[Unread]) -> Outcome {
     // The hooks service accepts a payload of 8 KiB.
-    const LISTED_MAX: usize = 40;
+    const LISTED_BYTES_MAX: usize = 7 * 1024;
     let Actor { tenant, user, .. } = &recipient.actor;
     let describe = |it: &Unread| {
-        json!({
+        let mut entry = json!({
             "conversation_id": it.row.conversation.to_string(),
             "kind": it.row.conversation.kind,
             "unread": it.count(),
             "mentions": it.row.preview.mentions,
             "last_seq": last_seq(it),
-        })
+        });
+        if let Some(id) = it.row.preview.app_settings.iter().find_map(Setting::external_id) {
+            entry["external_id"] = json!(id);
+        }
+        entry
     };
+    let mut bytes = 0;
+    let listed = unread.iter().map(describe).take_while(|entry| {
+        bytes += entry.to_string().len();
+        bytes <= LISTED_BYTES_MAX
+    });
     let payload = json!({
         "user_id": user,
         "unread": unread.iter().map(Unread::count).sum::<u64>(),
         "mentions": unread.iter().map(|it| it.row.preview.mentions).sum::<u32>(),
-        "conversations": unread.iter().take(LISTED_MAX).map(describe).collect::<Vec<_>>(),
+        "conversations": listed.collect::<Vec<_>>(),
     });
     let body = json!({"id": id, "user_id": user, "payload": payload}).to_string();
     let head = CallHead::new("hooks", "offline_digest", tenant.clone());
@@ -223,7 +240,15 @@ async fn mail(recipient: &Recipient, id: &str, unread: &[Unread]) -> Outcome {
             let content = recipient.content(it.row.name.as_deref(), message).await;
             lines.push(content.map_err(failure)?.limited_to(preview));
         }
-        sections.push(Section { conversation: it.row.conversation, count: it.count(), lines });
+        let is_direct = it.row.conversation.kind == ConversationKind::Direct;
+        let in_group = if it.counts_all { "message" } else { "mention" };
+        let noun = if is_direct { "direct message" } else { in_group };
+        sections.push(Section {
+            conversation: it.row.conversation,
+            count: it.count(),
+            noun,
+            lines,
+        });
     }
     let url = mailer.public_url.as_ref().unwrap_or(&subscriber.public_url).trim_end_matches('/');
     let email = text::compose(&sections, url, &subscriber.ticket(&recipient.actor));

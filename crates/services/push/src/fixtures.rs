@@ -24,5 +24,6 @@ pub(crate) fn candidate(seq: u64, sender: &str, mentions: &[&str]) -> Candidate 
         thread: None,
         hides_mentions: false,
         added_by: None,
+        is_followed: false,
     }
 }

@@ -23,13 +23,20 @@ pub(crate) struct MemberList {
 struct Member {
     joined_seq: u64,
     cooldown_until_ms: u64,
+    /// The same for digests, which do not depend on a registered device.
+    digest_cooldown_until_ms: u64,
     /// The newest message that the member may have been notified of.
     notified_seq: u64,
 }
 
 impl Member {
     fn new(joined_seq: u64) -> Self {
-        Self { joined_seq, cooldown_until_ms: 0, notified_seq: u64::MAX }
+        Self {
+            joined_seq,
+            cooldown_until_ms: 0,
+            digest_cooldown_until_ms: 0,
+            notified_seq: u64::MAX,
+        }
     }
 }
 
@@ -81,8 +88,30 @@ impl MemberList {
         selected
     }
 
-    pub(crate) fn users(&self) -> impl Iterator<Item = &UserId> {
-        self.members.keys()
+    /// Returns the members who have messages for their next digest, with the seqs of those. In an
+    /// application's group, these are all but the replies in threads that they do not follow.
+    pub(crate) fn select_for_digest(
+        &mut self,
+        id: ConversationId,
+        round: &Round,
+        followers: &Followers,
+        is_app_group: bool,
+        now_ms: u64,
+    ) -> Vec<(UserId, Vec<u64>)> {
+        let cooldown_ms = if self.len() > SMALL_MEMBERS_MAX { COOLDOWN_MS } else { 0 };
+        let mut selected = Vec::new();
+        for (user, member) in &mut self.members {
+            let includes_all = is_app_group && member.digest_cooldown_until_ms <= now_ms;
+            let follows = |root| followers.get(&root).is_some_and(|it| it.contains_key(user));
+            let mut seqs =
+                round.digest_seqs(id, user, |it| includes_all && it.thread.is_none_or(follows));
+            seqs.retain(|seq| *seq >= member.joined_seq);
+            if !seqs.is_empty() {
+                member.digest_cooldown_until_ms = now_ms + cooldown_ms;
+                selected.push((user.clone(), seqs));
+            }
+        }
+        selected
     }
 
     /// Returns the members to look up after deletions at or after `deleted_seq`. If their
@@ -113,6 +142,7 @@ impl MemberList {
         for user in round.reads.keys() {
             if let Some(member) = self.members.get_mut(user) {
                 member.cooldown_until_ms = 0;
+                member.digest_cooldown_until_ms = 0;
             }
         }
     }

@@ -62,6 +62,9 @@ pub(crate) struct Notification {
     reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     conversation_id: Option<String>,
+    /// The application's id of the group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) external_id: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) seq: Option<u64>,
     /// The seq of the root, if the message is a reply.
@@ -145,6 +148,7 @@ impl Notification {
                 kind,
                 reason,
                 conversation_id: None,
+                external_id: None,
                 seq: None,
                 thread: None,
                 tag,
@@ -158,6 +162,7 @@ impl Notification {
             reason,
             tag: tag(&id),
             conversation_id: Some(id),
+            external_id: None,
             seq: Some(seq),
             thread: None,
             badge,

@@ -24,34 +24,37 @@ pub(crate) fn choose<'a>(
     let mention = allowed.clone().find(|it| user.is_mentioned_in(&it.mentions));
     match level(settings, now_ms) {
         Notify::All => mention.or_else(|| allowed.next()),
-        Notify::Mentions => mention,
+        Notify::Mentions => mention.or_else(|| allowed.find(|it| it.is_followed)),
         Notify::None => None,
     }
 }
 
-/// Returns `false` for a reply that the user has read or does not follow. Their `states` may not
+/// Returns `None` for a reply that the user has read or does not follow. Their `states` may not
 /// reflect the reply yet. An encrypted reply may mention them, so it passes unless they unfollowed.
-pub(crate) fn passes_threads(
+pub(crate) fn with_thread_state(
     candidate: &Candidate,
     user: &UserId,
     states: &[ThreadState],
     blocked: &[UserId],
-) -> bool {
-    let Some(root) = candidate.thread else { return true };
+) -> Option<Candidate> {
+    let Some(root) = candidate.thread else { return Some(candidate.clone()) };
     let state = states.iter().find(|state| state.root == root);
-    let is_involved = candidate.hides_mentions
-        || candidate.added_by.as_ref().is_some_and(|by| !by.acts_for_any(blocked));
-    let follows = state.and_then(|state| state.following).unwrap_or(is_involved);
-    state.is_none_or(|state| state.read_seq < candidate.seq)
-        && (follows || user.is_mentioned_in(&candidate.mentions))
+    let following = state.and_then(|state| state.following);
+    let is_added = candidate.added_by.as_ref().is_some_and(|by| !by.acts_for_any(blocked));
+    let is_followed = following.unwrap_or(is_added);
+    let is_concerned = is_followed
+        || (candidate.hides_mentions && following.is_none())
+        || user.is_mentioned_in(&candidate.mentions);
+    let is_unread = state.is_none_or(|state| state.read_seq < candidate.seq);
+    (is_concerned && is_unread).then(|| Candidate { is_followed, ..candidate.clone() })
 }
 
 /// Counts the unread messages that the user's notification settings include.
 pub(crate) fn unread(item: &InboxItem, now_ms: u64) -> u64 {
-    let all = item.unread() + u64::from(item.preview.replies);
+    let replies = u64::from(item.preview.replies);
     match level(item.settings, now_ms) {
-        Notify::All => all,
-        Notify::Mentions => all.min(item.preview.mentions.into()),
+        Notify::All => item.unread() + replies,
+        Notify::Mentions => item.unread().min(item.preview.mentions.into()) + replies,
         Notify::None => 0,
     }
 }
@@ -120,9 +123,12 @@ mod tests {
             ts_ms: 0,
             at: StreamPosition::default(),
         };
-        assert!(!passes_threads(&plain, &user("bob"), &[], &[]));
-        assert!(passes_threads(&encrypted, &user("bob"), &[], &[]));
-        assert!(!passes_threads(&encrypted, &user("bob"), &[unfollowed], &[]));
+        let is_followed = |candidate, states: &[ThreadState]| {
+            with_thread_state(candidate, &user("bob"), states, &[]).map(|it| it.is_followed)
+        };
+        assert_eq!(is_followed(&plain, &[]), None);
+        assert_eq!(is_followed(&encrypted, &[]), Some(false));
+        assert_eq!(is_followed(&encrypted, &[unfollowed]), None);
     }
 
     #[test]

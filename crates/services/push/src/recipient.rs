@@ -81,8 +81,8 @@ impl Recipient {
         let (private, item) = tokio::try_join!(self.private(), self.inbox_item(conversation, 0))?;
         let settings = item.map(|item| item.settings).unwrap_or_default();
         let states = self.thread_states(conversation, missed).await?;
-        let mut missed = missed.to_vec();
-        missed.retain(|it| policy::passes_threads(it, user, &states, &private.blocked));
+        let with_thread = |it| policy::with_thread_state(it, user, &states, &private.blocked);
+        let missed: Vec<_> = missed.iter().filter_map(with_thread).collect();
         let chosen = policy::choose(&missed, user, settings, &private.blocked, unix_ms());
         Ok(chosen.map(|it| ChosenMessage {
             conversation,
@@ -128,6 +128,10 @@ impl Recipient {
         let badge = policy::badge(&inbox, unix_ms()).max(1);
         let mut notification = Notification::new(kind, conversation, seq, badge, content);
         notification.thread = message.draft.thread;
+        if kind.own_subject().is_none() {
+            let external_id = self.shared.context.external_id(&self.actor.tenant, conversation);
+            notification.external_id = external_id.await?.map(Into::into);
+        }
         Ok(Some(notification.limited_to(preview)))
     }
 

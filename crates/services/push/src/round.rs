@@ -19,7 +19,7 @@ use crate::delivery::{self, ORDER_TIMEOUT, edit, recall};
 use crate::hold::Hold;
 use crate::member_list::MemberList;
 use crate::recipient::Recipient;
-use crate::schedule::{Followers, Round};
+use crate::schedule::{Candidate, Followers, Round};
 use crate::shared::{Shared, abandon, decode_error, retrying, unavailable};
 use crate::{digest, stalled};
 
@@ -66,9 +66,11 @@ impl RoundRunner<'_> {
         let tenant = &retrying(|| context.tenant_of_chat(id)).await?;
         let roster = retrying(|| rosters.as_of(tenant, since)).await?;
         let is_direct = id.kind == ConversationKind::Direct;
-        let has_personal = round.candidates.iter().any(|it| is_direct || !it.mentions.is_empty())
-            || !round.late_mentions.is_empty();
-        let has_webhook = has_personal && digest::has_webhook(self.shared, tenant, since).await;
+        let is_app_group = retrying(|| context.is_app_group(id)).await?;
+        let is_for_digest = |it: &Candidate| is_direct || is_app_group || !it.mentions.is_empty();
+        let has_digest =
+            round.candidates.iter().any(is_for_digest) || !round.late_mentions.is_empty();
+        let has_webhook = has_digest && digest::has_webhook(self.shared, tenant, since).await;
         if roster.is_empty() && !has_webhook {
             return Ok(());
         }
@@ -106,13 +108,9 @@ impl RoundRunner<'_> {
             delivery::notify(recipient, id, missed)
         };
         self.for_each(tenant, selected, notify).await;
-        if has_webhook || (has_personal && self.shared.mailer(tenant).is_some()) {
-            let unread: Vec<_> = list
-                .users()
-                .filter(|user| !user.is_bot() && (has_webhook || roster.contains(user)))
-                .map(|user| (user.clone(), round.personal_for(id, user)))
-                .filter(|(_, seqs)| !seqs.is_empty())
-                .collect();
+        if has_webhook || (has_digest && self.shared.mailer(tenant).is_some()) {
+            let mut unread = list.select_for_digest(id, round, &followers, is_app_group, unix_ms());
+            unread.retain(|(user, _)| !user.is_bot() && (has_webhook || roster.contains(user)));
             let add = |recipient, seqs| digest::add(recipient, id, seqs, has_webhook);
             self.for_each(tenant, unread, add).await;
         }

@@ -32,6 +32,8 @@ pub(crate) struct Candidate {
     pub(crate) hides_mentions: bool,
     /// The recipient's [`added_by`](wire::command::MessageNote::added_by), once they are selected.
     pub(crate) added_by: Option<UserId>,
+    /// Whether this is a reply in a thread that the recipient follows, once their state is known.
+    pub(crate) is_followed: bool,
 }
 
 impl Candidate {
@@ -46,6 +48,7 @@ impl Candidate {
             thread: message.draft.thread,
             hides_mentions: matches!(message.draft.body, Body::Opaque(_)),
             added_by: None,
+            is_followed: false,
         }
     }
 
@@ -287,15 +290,24 @@ impl Round {
         of_others.filter(|it| it.class(id, user) == Class::Mention).cloned().collect()
     }
 
-    /// Returns the seqs of the unread direct messages and mentions for this member.
-    pub(crate) fn personal_for(&self, id: ConversationId, user: &UserId) -> Vec<u64> {
+    /// Returns the unread messages for a user's digest: direct messages, mentions, and those that
+    /// `is_included` selects.
+    pub(crate) fn digest_seqs(
+        &self,
+        id: ConversationId,
+        user: &UserId,
+        is_included: impl Fn(&Candidate) -> bool,
+    ) -> Vec<u64> {
         let seen_seq = self.seen.get(user).copied().unwrap_or(0);
         let late = self.late_mentions_of(id, user);
         let unread = late
             .iter()
             .chain(&self.candidates)
             .filter(|it| (it.seq > seen_seq || it.thread.is_some()) && it.sender != *user);
-        unread.filter(|it| it.class(id, user) != Class::Other).map(|it| it.seq).collect()
+        unread
+            .filter(|it| it.class(id, user) != Class::Other || is_included(it))
+            .map(|it| it.seq)
+            .collect()
     }
 
     /// Returns the candidates that none of this member's attended devices has received, without the

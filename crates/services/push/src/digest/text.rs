@@ -1,6 +1,6 @@
 //! The text of a digest email. User content appears only in the plain-text body, never in a header.
 
-use wire::{ConversationId, ConversationKind};
+use wire::ConversationId;
 
 use crate::notification::Content;
 use crate::provider::smtp::Email;
@@ -9,6 +9,8 @@ use crate::provider::smtp::Email;
 pub(super) struct Section {
     pub(super) conversation: ConversationId,
     pub(super) count: u64,
+    /// What is counted, in the singular.
+    pub(super) noun: &'static str,
     /// The newest messages, already limited to the preview level.
     pub(super) lines: Vec<Content>,
 }
@@ -17,9 +19,8 @@ pub(super) fn compose(sections: &[Section], url: &str, ticket: &str) -> Email {
     let total = sections.iter().map(|section| section.count).sum();
     let subject = format!("You have {}", counted(total, "unread message"));
     let mut body = format!("{subject}.\n\n");
-    for Section { conversation, count, lines } in sections {
-        let is_direct = conversation.kind == ConversationKind::Direct;
-        body += &counted(*count, if is_direct { "direct message" } else { "mention" });
+    for Section { conversation, count, noun, lines } in sections {
+        body += &counted(*count, noun);
         if let Some(title) = lines.iter().find_map(|line| line.title.as_ref()) {
             body += &format!(" in {}", one_line(title));
         }
