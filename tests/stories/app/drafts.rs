@@ -151,6 +151,14 @@ async fn stream(app: &User, group: &str, reader: &mut Socket) -> client::Ack {
     let message = reader.next_of("message.new").await["payload"].to_string();
     drafts.on_message(&serde_json::from_str(&message).unwrap());
     assert_eq!(drafts.current(Instant::now()).count(), 0);
+
+    let long = app.group(&[]).await;
+    let sentences = futures_util::stream::iter(["日本語の長い返事です。"; 600]);
+    let (id, content) = ("long".parse().unwrap(), MessageContent::default());
+    Box::pin(http.stream_reply(long.parse().unwrap(), id, content, sentences)).await.unwrap();
+    let parts = app.history(&long, 0).await;
+    let lengths = parts.iter().map(|part| part["body"].as_str().unwrap().chars().count());
+    assert_eq!(Vec::from_iter(lengths), [496 * 11, 104 * 11]);
     ack.unwrap()
 }
 

@@ -13,6 +13,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`endpoint`] | sources of edge URLs and tokens, queried before every connection and before a token expires |
+//! | `token_guard` | protects the client from a faulty source of tokens |
 //! | `nearest` | discovers the edges of a mesh and sorts them by latency |
 //! | [`Trust`] | the certificate authorities trusted for `https://` edges |
 //! | `handle` | [`Client`], the application's entry point |
@@ -70,6 +71,7 @@ mod presence;
 mod rotation;
 mod send_error;
 mod service;
+mod token_guard;
 mod trust;
 
 pub use drafts::{Drafts, StreamedDraft};

@@ -8,6 +8,7 @@ use wire::{ConversationId, DeviceId};
 
 use crate::e2ee::Keys;
 use crate::http::{Http, Settings};
+use crate::token_guard::Guarded;
 use crate::{Endpoints, Position, Tokens, Trust};
 
 /// Selects the frames that a client processes.
@@ -95,7 +96,7 @@ impl Options {
             trust: Trust::system(),
             endpoints,
             discovery: true,
-            tokens,
+            tokens: Arc::new(Guarded::new(tokens)),
             device: None,
             keys: None,
             wait_max: None,

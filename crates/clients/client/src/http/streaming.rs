@@ -1,6 +1,6 @@
 //! Streamed replies: drafts while the text is written, and then one message.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use ::http::Method;
@@ -20,6 +20,8 @@ use crate::Ack;
 const DRAFT_INTERVAL: Duration = Duration::from_millis(100);
 /// The whole text is repeated at this interval, for readers who have missed a part.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(TYPING_INTERVAL_MS);
+/// Bounds a reply that never ends.
+const MESSAGES_MAX: usize = 16;
 
 impl Http {
     /// Sends one part of a streamed reply. Only bots and `app:` may do so.
@@ -38,7 +40,8 @@ impl Http {
 
     /// Shows `chunks` to the members as they arrive, and then sends one message: `content`, with the
     /// chunks appended to its body. Chunks may arrive at any rate. A draft cannot name a thread, so
-    /// the drafts of a reply in one are empty.
+    /// the drafts of a reply in one are empty. A text that is too long continues in further messages,
+    /// whose ids end in `-2`, `-3` and so on. Returns the acknowledgement of the first.
     ///
     /// # Errors
     /// See [`HttpError`]. A draft that is lost does not fail the reply, but one that is refused does.
@@ -49,25 +52,21 @@ impl Http {
         &self,
         conversation: ConversationId,
         client_msg_id: ClientMsgId,
-        mut content: MessageContent,
+        content: MessageContent,
         chunks: impl Stream<Item = impl AsRef<str>>,
     ) -> Result<Ack, HttpError> {
-        let text = Mutex::new(std::mem::take(&mut content.body));
-        let empty = Mutex::default();
-        let shown = if content.thread.is_some() { &empty } else { &text };
+        let (mut chunks, thread) = (pin!(chunks.fuse()), content.thread);
         let reply = async {
-            tokio::select! {
-                biased;
-                collected = collect(chunks, &text) => collected?,
-                error = self.send_drafts(conversation, &client_msg_id, shown) => return Err(error),
+            let first = self.stream_message(conversation, &client_msg_id, content, chunks.as_mut());
+            let (ack, mut rest) = first.await?;
+            for number in 2..=MESSAGES_MAX {
+                let Some(text) = rest else { break };
+                let id = continuation_id(&client_msg_id, number);
+                let content = MessageContent { thread, ..MessageContent::text(text) };
+                rest = self.stream_message(conversation, &id, content, chunks.as_mut()).await?.1;
             }
-            content.body = std::mem::take(&mut text.lock());
-            let message = PostMessage {
-                conversation_id: conversation.to_string(),
-                client_msg_id: client_msg_id.to_string(),
-                content,
-            };
-            self.post("/v1/messages", &message).await
+            let detail = "the reply is too long".to_owned();
+            rest.map_or(Ok(ack), |_| Err(HttpError::Refused { code: ErrorCode::TooLarge, detail }))
         };
         let result = reply.await;
         if result.is_err() {
@@ -75,6 +74,31 @@ impl Http {
             _ = timeout(REPEAT_INTERVAL, self.send_typing(conversation, false)).await;
         }
         result
+    }
+
+    /// Streams one message. Returns the text that did not fit, if the reply continues.
+    async fn stream_message(
+        &self,
+        conversation: ConversationId,
+        client_msg_id: &ClientMsgId,
+        mut content: MessageContent,
+        chunks: Pin<&mut impl Stream<Item = impl AsRef<str>>>,
+    ) -> Result<(Ack, Option<String>), HttpError> {
+        let text = Mutex::new(std::mem::take(&mut content.body));
+        let empty = Mutex::default();
+        let shown = if content.thread.is_some() { &empty } else { &text };
+        let rest = tokio::select! {
+            biased;
+            rest = collect(chunks, &text) => rest,
+            error = self.send_drafts(conversation, client_msg_id, shown) => return Err(error),
+        };
+        content.body = text.into_inner();
+        let message = PostMessage {
+            conversation_id: conversation.to_string(),
+            client_msg_id: client_msg_id.to_string(),
+            content,
+        };
+        Ok((self.post("/v1/messages", &message).await?, rest))
     }
 
     /// Sends the new part of `text` periodically, until a draft is refused.
@@ -104,20 +128,27 @@ impl Http {
     }
 }
 
+/// Appends chunks until they end or `text` is full. Returns what does not fit.
 async fn collect(
-    chunks: impl Stream<Item = impl AsRef<str>>,
+    mut chunks: Pin<&mut impl Stream<Item = impl AsRef<str>>>,
     text: &Mutex<String>,
-) -> Result<(), HttpError> {
-    let mut chunks = pin!(chunks);
-    while let Some(chunk) = chunks.next().await {
-        let mut text = text.lock();
-        text.push_str(chunk.as_ref());
-        if text.len() > BODY_BYTES {
-            let detail = format!("body: more than {BODY_BYTES} bytes");
-            return Err(HttpError::Refused { code: ErrorCode::TooLarge, detail });
-        }
+) -> Option<String> {
+    while text.lock().len() <= BODY_BYTES {
+        let chunk = chunks.next().await?;
+        text.lock().push_str(chunk.as_ref());
     }
-    Ok(())
+    // A message ends with a line, a sentence or a word if possible.
+    let mut text = text.lock();
+    let fitting = &text[..text.floor_char_boundary(BODY_BYTES)];
+    let mut ends =
+        ["\n", "。", " "].into_iter().filter_map(|it| Some(fitting.rfind(it)? + it.len()));
+    let end = ends.find(|end| *end > BODY_BYTES / 2).unwrap_or(fitting.len());
+    Some(text.split_off(end))
+}
+
+fn continuation_id(first: &ClientMsgId, number: usize) -> ClientMsgId {
+    let kept = &first.as_str()[first.as_str().len().saturating_sub(60)..];
+    ClientMsgId::new(format!("{kept}-{number}")).expect("an id has up to 64 ASCII characters")
 }
 
 fn draft_after(client_msg_id: &ClientMsgId, text: &str, sent_bytes: usize) -> TypingDraft {

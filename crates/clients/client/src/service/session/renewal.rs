@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use data_encoding::BASE64URL_NOPAD;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use serde::Deserialize;
 use tokio::time::{Instant, sleep};
 
 use crate::Tokens;
+use crate::token_guard::Claims;
 
 /// Minimum delay before the token source is polled again for a newer token.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -39,13 +38,7 @@ pub(super) fn renewals(
     stream::unfold((tokens, expiry_of(token)), next).fuse().boxed()
 }
 
-/// Returns a JWT's `exp` claim as the time since the Unix epoch. Does not verify the token; the
-/// edge does.
+/// Returns a token's expiry as the time since the Unix epoch.
 fn expiry_of(token: &str) -> Option<Duration> {
-    #[derive(Deserialize)]
-    struct Claims {
-        exp: f64,
-    }
-    let claims = BASE64URL_NOPAD.decode(token.split('.').nth(1)?.as_bytes()).ok()?;
-    Duration::try_from_secs_f64(serde_json::from_slice::<Claims>(&claims).ok()?.exp).ok()
+    Duration::try_from_secs_f64(Claims::of(token).exp?).ok()
 }
