@@ -544,7 +544,7 @@ components:
       description: "Payload of `message.edit`."
       required: ["seq"]
       properties:
-        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.", "maxLength": 16384, "minLength": 1}
+        body: {"type": "string", "description": "The new text, up to 16384 bytes of UTF-8. It may be empty if the message has attachments. Required unless there is a `ciphertext`.", "maxLength": 16384}
         ciphertext: {"type": "string", "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         mentions: {"type": "array", "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}

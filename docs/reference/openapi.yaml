@@ -2096,8 +2096,8 @@ paths:
     patch:
       operationId: changeAccount
       tags: [accounts]
-      summary: Replace an account's roles
-      description: Requires the `tenant_admin` role. Demoting the last admin is a `conflict`.
+      summary: Replace an account's roles, or deactivate it
+      description: Requires the `tenant_admin` role. Demoting the last admin or deactivating oneself is a `conflict`.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
         - $ref: "#/components/parameters/HearthUser"
@@ -2108,7 +2108,7 @@ paths:
             schema: { $ref: "#/components/schemas/PatchAccount" }
       responses:
         "200":
-          description: The roles apply to existing tokens within 5 s.
+          description: The change applies at every edge within 5 s.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AccountEntry" }
@@ -2145,6 +2145,22 @@ paths:
       responses:
         "204":
           description: All other logins have ended.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/invitations/check:
+    post:
+      operationId: checkInvitation
+      tags: [accounts]
+      summary: Check an invitation without using it
+      description: A wrong, expired or used code is `forbidden`.
+      security: []
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CheckInvitation" }
+      responses:
+        "204":
+          description: The code can be used.
         default: { $ref: "#/components/responses/Problem" }
   /v1/password-resets:
     post:
@@ -2934,6 +2950,7 @@ components:
       required: ["user_id", "username", "roles"]
       additionalProperties: true
       properties:
+        deactivated: {"type": "boolean", "description": "True if a tenant admin has deactivated the account."}
         roles: {"type": "array", "description": "The tenant roles.", "items": {"type": "string"}}
         user_id: {"type": "string", "description": "The opaque user id."}
         username: {"type": "string", "description": "The username as it was registered."}
@@ -3203,6 +3220,16 @@ components:
         ver: {"type": "integer", "description": "The last `ver` covered by this page. Pass it as `after_ver` to continue.", "format": "int64", "minimum": 0}
       examples:
         - {"changes": [], "has_more": false, "ver": 5}
+    CheckInvitation:
+      type: "object"
+      description: "Body of `POST /v1/invitations/check`."
+      required: ["code"]
+      additionalProperties: false
+      properties:
+        code: {"type": "string", "description": "An invitation code or the setup code."}
+        tenant: {"type": ["string", "null"], "description": "Required if several tenants have accounts."}
+      examples:
+        - {"code": "3f9c0a7e5b1d4c68a2e4f6071b8d9c35"}
     CheckPayload:
       type: "object"
       description: "A message or an edit that has not been committed. An edit has only the fields that it replaces."
@@ -3305,6 +3332,7 @@ components:
         features: {"type": "array", "description": "The optional features that the mesh currently supports, such as `receipts`.", "items": {"type": "string"}}
         issuers: {"type": "array", "description": "The identity providers at which users can sign in.", "items": {"$ref": "#/components/schemas/IssuerEntry"}}
         region: {"type": "string", "description": "The region of the responding edge."}
+        team_name: {"type": "string", "description": "The `display_name` of the only tenant with accounts. Absent if it has none."}
       examples:
         - {"dev_login": false, "edges": [{"region": "eu-west", "url": "https://eu.chat.example"}], "features": ["edits", "reactions", "typing", "receipts", "threads", "pins", "invites", "profiles", "blocks", "presence", "resume", "channels"], "issuers": [], "region": "eu-west"}
     ConversationEntry:
@@ -3597,7 +3625,7 @@ components:
       required: ["client_msg_id"]
       additionalProperties: false
       properties:
-        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.", "maxLength": 16384, "minLength": 1}
+        body: {"type": "string", "description": "The new text, up to 16384 bytes of UTF-8. It may be empty if the message has attachments. Required unless there is a `ciphertext`.", "maxLength": 16384}
         ciphertext: {"type": ["string", "null"], "description": "In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes.", "contentEncoding": "base64"}
         client_msg_id: {"type": "string", "description": "The caller's idempotency key for the edit.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         mentions: {"type": ["array", "null"], "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
@@ -3717,6 +3745,7 @@ components:
         commit: {"type": "string", "description": "In `mls.commit`. The commit. If it is absent, get it from `/v1/conversations/{id}/mls/commits/{ver}`."}
         conversation_id: {"type": "string", "description": "In `conversation.joined`. The conversation id."}
         count: {"type": "integer", "description": "In `reaction`. Number of users with this reaction on the message after the change.", "format": "int64"}
+        deactivated: {"type": "boolean", "description": "In `user.updated`. True if a tenant admin has deactivated the user's account."}
         deleted: {"type": "boolean", "description": "In `message.new`. True if the message was deleted. It then has no content."}
         deleted_by: {"type": "string", "description": "In `message.new`. The user who deleted the message."}
         device_id: {"type": "string", "description": "In `hello`, `message.new`, `mls.commit`, `mls.proposal`, `mls.unreadable`."}
@@ -4022,6 +4051,7 @@ components:
         external_id: {"type": "string", "description": "The application's own id for the group. Absent if it has none."}
         frozen: {"type": "boolean", "description": "Whether only `app:` can change the conversation."}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
+        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "How users become members. Absent if it is `invite`."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
         last: {"$ref": "#/components/schemas/LastEntry", "description": "The latest message. Absent if the conversation has no messages."}
         last_ts_ms: {"type": "integer", "description": "Time of the last activity in Unix milliseconds: the latest message, or when the user joined if that is later.", "format": "int64", "minimum": 0}
@@ -4605,7 +4635,7 @@ components:
         - {"name": "CI"}
     Notify:
       type: "string"
-      description: "The messages that trigger a notification.\n\n- `all`: Every message.\n- `mentions`: Only messages that mention the user.\n- `none`: No messages."
+      description: "The messages that trigger a notification.\n\n- `all`: Every message.\n- `mentions`: Messages that mention the user, and replies in the threads that they follow.\n- `none`: No messages."
       x-extensible-enum: ["all", "mentions", "none"]
     OpenConversation:
       type: "object"
@@ -4621,10 +4651,10 @@ components:
     PatchAccount:
       type: "object"
       description: "Body of `PATCH /v1/accounts/{user}`."
-      required: ["roles"]
       additionalProperties: false
       properties:
-        roles: {"type": "array", "description": "All roles of the account: any of `tenant_admin`, `moderator` and `compliance`.", "items": {"type": "string"}}
+        deactivated: {"type": ["boolean", "null"], "description": "`true` signs the user out and keeps them from signing in. Their messages stay."}
+        roles: {"type": ["array", "null"], "description": "All roles of the account: any of `tenant_admin`, `moderator` and `compliance`.", "items": {"type": "string"}}
       examples:
         - {"roles": ["moderator"]}
     PatchConversationSettings:
@@ -5314,6 +5344,7 @@ components:
       additionalProperties: true
       properties:
         by: {"type": "string", "description": "The moderator who suspended the user."}
+        deactivated: {"type": "boolean", "description": "True if a tenant admin has deactivated the account."}
         reason: {"type": "string", "description": "The reason, which is shown to the user."}
         ts_ms: {"type": "integer", "description": "When the suspension started, in Unix milliseconds.", "format": "int64", "minimum": 0}
         until_ms: {"type": "integer", "description": "When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "format": "int64", "minimum": 0}
@@ -5529,6 +5560,7 @@ components:
       properties:
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
         bot: {"type": "boolean", "description": "True if the user is a bot or an incoming webhook."}
+        deactivated: {"type": "boolean", "description": "True if a tenant admin has deactivated the user's account."}
         display_name: {"type": ["string", "null"], "description": "The display name, or null if none is set."}
         meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
         status_text: {"type": ["string", "null"], "description": "The user's status text."}

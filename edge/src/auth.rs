@@ -20,7 +20,8 @@ use std::sync::Arc;
 use auth::{Claims, DevIssuer, Verifier};
 use conversation::rights::{self, Action};
 use futures_util::future::join;
-use wire::command::{Actor, Refusal};
+use wire::command::{Actor, Refusal, UserCommand};
+use wire::{ConversationId, ConversationKind, ErrorCode, TenantId, UserId};
 
 use crate::client::registry::Registry;
 use crate::client::{Session, TOKEN_WITHDRAWN};
@@ -158,6 +159,39 @@ impl Auth {
         if let Some(suspended) = self.suspensions.find(&session.actor.tenant) {
             suspension_poll::end_if_suspended(&suspended, session);
         }
+    }
+
+    /// Uses the cached list, which the tenant's request has loaded.
+    pub(crate) fn is_deactivated(&self, tenant: &TenantId, user: &UserId) -> bool {
+        self.suspensions.find(tenant).is_some_and(|it| it.deactivated.read().contains(user))
+    }
+
+    /// Rejects a send to the direct conversation with a deactivated user.
+    pub(crate) fn check_recipient(
+        &self,
+        sender: &Actor,
+        id: &ConversationId,
+        command: &UserCommand,
+    ) -> Result<(), Refusal> {
+        let Actor { tenant, user, .. } = sender;
+        // The id is a hash of both users, so it can only be compared with each candidate's.
+        let has_deactivated = id.kind == ConversationKind::Direct
+            && matches!(command, UserCommand::Send(_))
+            && self.suspensions.find(tenant).is_some_and(|suspended| {
+                suspended.deactivated.read().iter().any(|it| id.is_direct_of(tenant, user, it))
+            });
+        if has_deactivated {
+            return Err(Refusal::new(
+                ErrorCode::Forbidden,
+                "the recipient's account is deactivated",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Polls a tenant's suspensions now, so that this edge reflects a change that it has forwarded.
+    pub(crate) async fn refresh_suspensions(self: &Arc<Self>, tenant: &TenantId) {
+        suspension_poll::refresh(self, tenant).await;
     }
 
     /// Closes the sessions whose key or issuer is no longer trusted, after each key change.

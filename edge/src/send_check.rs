@@ -4,7 +4,8 @@
 //! 2. The nearest core or worker of the zone calls the application. An edge has neither the secret
 //!    nor the egress rules.
 //! 3. Before a refusal is reported, the home decides the command without committing it. An earlier
-//!    acknowledgement, or an error of the home, takes precedence.
+//!    acknowledgement, or an error of the home, takes precedence. That also holds for a send to a
+//!    deactivated user, which is refused in every tenant.
 
 mod turns;
 
@@ -88,10 +89,11 @@ impl SendChecks {
         conversation: &ConversationId,
         command: &UserCommand,
     ) -> bool {
-        plaintext(command).is_some()
+        let is_for_app = plaintext(command).is_some()
             && !conversation.is_encrypted()
             && !actor.is_app()
-            && self.env.world.send_check(&actor.tenant).is_some()
+            && self.env.world.send_check(&actor.tenant).is_some();
+        is_for_app || self.auth.check_recipient(actor, conversation, command).is_err()
     }
 
     /// Checks the command of an HTTP request if necessary, and sends it to the home.
@@ -123,6 +125,10 @@ impl SendChecks {
     /// # Errors
     /// The client's error. This attempt has not been submitted.
     pub(crate) async fn check(&self, candidate: Candidate<'_>) -> Result<Option<Answer>, Refusal> {
+        let Candidate { actor, conversation, command, .. } = candidate;
+        if let Err(refusal) = self.auth.check_recipient(actor, &conversation, command) {
+            return self.dry_run(candidate, true).await?.ok_or(refusal).map(Some);
+        }
         let started = Instant::now();
         let is_permitted = self.env.check_users_may(candidate.actor, candidate.command).is_ok();
         if !(is_permitted && self.is_known_member(candidate).await)

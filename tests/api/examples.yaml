@@ -336,6 +336,8 @@ ReportPage:
   - {reports: [], next: null}
 ReportView:
   - {report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f, state: open, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, sender: mal, reporter: ann, reason: spam, ts_ms: 1767225600000, actions: []}
+CheckInvitation:
+  - { code: 3f9c0a7e5b1d4c68a2e4f6071b8d9c35 }
 ResetPassword:
   - {code: a83b-c41f, password: correct horse battery staple}
 ResolveReport:

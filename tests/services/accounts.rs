@@ -101,6 +101,11 @@ impl Login {
             .await
     }
 
+    async fn deactivate(&self, other: &Self, deactivated: bool) -> u16 {
+        let path = format!("/v1/accounts/{}", other.id);
+        self.user.status("PATCH", &path, json!({"deactivated": deactivated})).await
+    }
+
     async fn change_password(&self, current: &str) -> u16 {
         let body = json!({"current": current, "password": NEW_PASSWORD});
         self.user.status("PUT", "/v1/accounts/me/password", body).await
@@ -149,8 +154,10 @@ async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
 
     let [replaced, setup] = [(); 2].map(|()| operator_code(&mesh, &["setup"]));
     assert_eq!(here.register(&replaced, "root").await, 403);
+    let check = || there.0.status("POST", "/v1/invitations/check", json!({"code": setup}));
+    assert_eq!(check().await, 204);
     assert_eq!(here.register(&setup, "root").await, 201);
-    assert_eq!(there.register(&setup, "second").await, 403);
+    assert_eq!((check().await, there.register(&setup, "second").await), (403, 403));
     assert_fails(mesh.command(&["admin", "account", "setup"]), "already has an admin").await;
     let root = here.log_in("ROOT", "laptop").await;
     tokio::join!(
@@ -159,13 +166,14 @@ async fn accounts_work_across_regions_and_a_restore_revives_no_access() {
         Box::pin(guessing_spares_the_owner(&here, &root)),
         Box::pin(roles_apply_to_existing_tokens(&here, &there, &root)),
         Box::pin(suspension_and_erasure_apply(&here, &root)),
+        Box::pin(a_deactivated_account_is_out_of_reach(&here, &there, &root)),
         Box::pin(the_sdk_refreshes_its_token(&here)),
     );
     let failures = r#"hearth_accounts_failures_total{kind="password"}"#;
     assert!(mesh.counter(failures).await >= 20);
     Box::pin(a_renamed_account_is_found_by_its_username(&root.user)).await;
     let listed = root.user.list("/v1/accounts?limit=3", "accounts").await;
-    assert_eq!(listed.len(), 7, "{listed:?}");
+    assert_eq!(listed.len(), 8, "{listed:?}");
     Box::pin(invitations_pause_with_a_sign_out(&here, &root)).await;
     Box::pin(reset_codes_survive_a_logout_but_not_a_lost_device(&here, &root)).await;
     let secret = root.refresh_token.split('.').nth(1).unwrap();
@@ -412,6 +420,37 @@ async fn suspension_and_erasure_apply(here: &Visitor, root: &Login) {
     .await;
 }
 
+async fn a_deactivated_account_is_out_of_reach(here: &Visitor, there: &Visitor, root: &Login) {
+    let gus = here.join(root, "gus").await;
+    let (direct, profile) = (root.user.direct(&gus.id).await, format!("/v1/users/{}", gus.id));
+    gus.user.send(&direct, "farewell").await;
+    let reply = json!({"conversation_id": direct, "client_msg_id": "last", "body": "good luck"});
+    root.user.request_ok("POST", "/v1/messages", reply.clone()).await;
+    assert_eq!((gus.deactivate(root, true).await, root.deactivate(root, true).await), (403, 409));
+    assert_eq!(root.deactivate(&gus, true).await, 200);
+    assert_eq!(root.user.try_send(&direct).await, "forbidden");
+    assert_eq!(root.user.request_ok("POST", "/v1/messages", reply).await["duplicate"], true);
+    let mut socket = root.user.connect().await;
+    socket.send_message(&direct, "m", "are you there?").await.unwrap();
+    assert_eq!(socket.next_of("error").await["payload"]["code"], "forbidden");
+    assert_eq!(root.user.get("/v1/users?query=gus").await["users"], json!([]));
+    assert_eq!(root.user.history(&direct, 0).await[0]["body"], "farewell");
+    assert_eq!(here.try_password("gus", PASSWORD).await, 403);
+    let elsewhere = User::with_token(there.0.edge.clone(), root.user.token.clone());
+    eventually("the profile at another edge", || async {
+        (elsewhere.get(&profile).await["deactivated"] == true).then_some(())
+    })
+    .await;
+    let suspension = format!("/v1/moderation/suspensions/{}", gus.id);
+    assert_eq!(root.user.status("DELETE", &suspension, Value::Null).await, 409);
+
+    assert_eq!(root.deactivate(&gus, false).await, 200);
+    assert!(root.user.get(&profile).await["deactivated"].is_null());
+    root.user.send(&direct, "welcome back").await;
+    here.assert_ended(&gus).await;
+    assert_eq!(here.try_password("gus", PASSWORD).await, 200);
+}
+
 async fn a_renamed_account_is_found_by_its_username(root: &User) {
     assert_eq!(root.status("PATCH", "/v1/users/me", json!({"username": "other"})).await, 400);
     let me = root.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Zoe Quill"})).await;
@@ -455,10 +494,12 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
         tokio::join!(here.log_in("cat", "laptop"), here.log_in("root", "kiosk"), root.invite());
     let (phone, lost) = tokio::join!(here.log_in("cat", "phone"), here.log_in("cat", "tablet"));
     let (reset, _) = tokio::join!(root.reset_code(&cat), root.set_roles(&cat, &["tenant_admin"]));
+    let gus = here.log_in("gus", "phone").await;
     let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let url = format!("file://{}", folder.path().display());
     mesh.run_ok(&["backup", "create", "--to", &url]);
 
+    assert_eq!(root.deactivate(&gus, true).await, 200);
     cat.user.delete("/v1/devices/tablet").await;
     let statuses = tokio::join!(
         root.set_roles(&cat, &[]),
@@ -476,6 +517,7 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
     let here = Visitor::at(&mesh, "us-east");
     let (root, cat) = tokio::join!(here.refresh(&root), here.refresh(&cat));
     here.assert_ended(&kiosk).await;
+    assert_eq!(root.user.get(&format!("/v1/users/{}", gus.id)).await["deactivated"], true);
     let refused = here.0.request("POST", "/v1/login/refresh", phone.body()).await;
     assert_eq!(refused.body["detail"], "this login has ended; sign in again", "it keeps its keys");
     let refused = here.0.request("POST", "/v1/login/refresh", lost.body()).await;

@@ -81,6 +81,10 @@ async fn a_newcomer_is_listed_and_joins_the_auto_join_groups_once() {
     assert_eq!(root.code("PATCH", &group, smuggled).await, "not_a_member");
 
     bob.request_ok("POST", &format!("{group}/leave"), Value::Null).await;
+    let outline = bob.get(&group).await;
+    assert_eq!((&outline["name"], &outline["members"]), (&json!("tea"), &json!([])));
+    let closed = format!("/v1/groups/{}", ann.group(&[]).await);
+    assert_eq!(bob.code("GET", &closed, Value::Null).await, "not_a_member");
     let _session = cem.connect().await;
     dan.get("/v1/limits").await;
     eve.get("/v1/limits").await;

@@ -28,7 +28,10 @@ impl SmallDisk {
     /// replica that is writing at that moment would otherwise fail before it could report that the
     /// disk is full.
     pub fn fill(&self, remaining_mib: usize) {
-        fs::write(self.filler_file(), vec![1; self.free_bytes() - remaining_mib * MIB]).unwrap();
+        let bytes = (self.free_bytes() - remaining_mib * MIB).to_string();
+        let status =
+            Command::new("fallocate").args(["-l", &bytes]).arg(self.filler_file()).status();
+        assert!(status.unwrap().success());
     }
 
     pub fn free_bytes(&self) -> usize {

@@ -133,6 +133,18 @@ async fn profiles_need_consent_without_a_directory(mesh: &Mesh) {
     {
         expect_profile(&User::with_roles(mesh, "demo-eu", role, &[role]), name, &avatar).await;
     }
+
+    // The readers of a channel see the profile of an author, and nothing else of each other.
+    let reader = User::with_roles(mesh, "demo-eu", "reader", &[]);
+    reader.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Rae"})).await;
+    let news = json!({"name": "news", "kind": "channel", "members": ["reader"]});
+    let news = pat.create_group(news).await;
+    reader.until_joined(&news).await;
+    expect_profile(&reader, None, &avatar).await;
+    pat.send(&news, "extra").await;
+    expect_profile(&reader, Some("Pat"), &avatar).await;
+    assert!(pat.get("/v1/users/reader").await["display_name"].is_null());
+
     pat.send(&direct, "hello").await;
     expect_profile(&quin, Some("Pat"), &avatar).await;
     pat.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Pat B."})).await;

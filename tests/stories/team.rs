@@ -80,7 +80,9 @@ async fn a_team_starts_with_one_command_and_survives_the_loss_of_its_data_direct
         log_in(&url, "bob").await.code("GET", "/v1/backups", Value::Null).await,
         "forbidden"
     );
-    assert_eq!(ann.get("/v1/users/me").await["roles"].as_array().unwrap().len(), 3);
+    let me = ann.get("/v1/users/me").await;
+    assert_eq!(me["roles"].as_array().unwrap().len(), 3);
+    assert_eq!(me["settings"]["notify"], "mentions");
     has_no_conveniences(&server, &ann, &general).await;
     reloads_tenants(&server, &url, &ann).await;
 
@@ -176,8 +178,9 @@ async fn reloads_tenants(server: &Server, url: &str, admin: &User) {
     server.write("data/world.toml", &world.replace("cores = 1", "cores = 2"));
     server.reload("needs a restart").await;
     server.fails("hearth reload", "needs a restart").await;
-    server.write("data/world.toml", &format!("{world}sends_burst = 76\n"));
+    server.write("data/world.toml", &format!("{world}sends_burst = 76\ndisplay_name = 'Acme'\n"));
     assert!(server.run_ok("hearth reload").await.contains("world.toml"));
+    assert_eq!(admin.get("/v1/config").await["team_name"], "Acme");
     assert_eq!(admin.get("/v1/limits").await["sends_burst"], 76);
     assert_eq!(server.run_ok("hearth ready").await, "ready\n");
     let guests =
@@ -294,6 +297,22 @@ async fn the_data_and_the_backups_of_a_demo_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn forwarded_addresses_count_only_from_a_trusted_proxy() {
+    // An edge rejects a malformed header if it reads it.
+    for (networks, status) in
+        [("192.0.2.0/24", 401), ("192.0.2.1 --trusted-proxy 127.0.0.0/8", 400)]
+    {
+        let (mut server, address) = (Server::new(), free_address().await);
+        let args = format!("--behind-proxy --listen {address} --trusted-proxy {networks}");
+        server.start(&format!("--url https://chat.test {args}")).await;
+        let (url, headers) = (format!("http://{address}"), vec![("x-forwarded-for", "me".into())]);
+        let login = json!({"username": "ann", "password": PASSWORD, "device_id": "d"}).to_string();
+        let response = http::request_with("POST", &url, "/v1/login", headers, login.into()).await;
+        assert_eq!(response.unwrap().status, status, "{networks}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_setting_stops_the_start_with_one_line() {
     let server = Server::new();
     server.certificate("good", "chat.test", 2020..2200);
@@ -310,7 +329,8 @@ async fn a_wrong_setting_stops_the_start_with_one_line() {
         ("http://localhost --listen 192.0.2.1:80", "only on loopback"),
         ("http://localhost --tls-cert good.pem --tls-key good.key", "https URL"),
         ("https://192.0.2.1", "DNS name"),
-        ("https://chat.test --behind-proxy --listen 192.0.2.1:80", "only on loopback"),
+        ("https://chat.test --trusted-proxy 10.0.0.0/8", "--behind-proxy"),
+        ("https://chat.test --behind-proxy --trusted-proxy 10.0.0.0/33", "expected a network"),
         ("https://chat.test --dev-login", "--dev-login"),
         ("https://chat.test --acme-ca good.key", "--acme-ca"),
         ("https://chat.test --acme-email ann", "--acme-email"),

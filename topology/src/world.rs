@@ -160,6 +160,8 @@ pub struct Tenant {
     pub id: TenantId,
     /// The zone that stores the tenant's data.
     pub zone: ZoneId,
+    /// The team's name on the web page.
+    pub display_name: Option<String>,
     /// Default durability class of the tenant's new groups.
     pub durability: Durability,
     /// Home region of new conversations. If `None`, it is the region that is nearest to the creator.
@@ -183,6 +185,8 @@ pub struct Tenant {
     pub custom_reactions: Arc<[String]>,
     /// Whether the tenant has built-in accounts.
     pub accounts: bool,
+    /// The notification level with which a new account starts.
+    pub notify: wire::person::Notify,
     /// Whether users can erase their own account.
     pub self_erasure: bool,
     /// Whether new conversations can or must be end-to-end encrypted.

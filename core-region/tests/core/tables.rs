@@ -116,7 +116,15 @@ async fn a_copy_of_a_long_list_of_suspensions_receives_only_the_changes() {
     let user = |n: usize| actor("demo", &format!("user-{n}")).user;
     let suspend = async |n| {
         let (user_id, by, reason) = (user(n), user(999), "spam".to_owned());
-        list.suspend(&Suspension { user_id, reason, by, ts_ms: 1, until_ms: None }).await
+        list.suspend(&Suspension {
+            user_id,
+            reason,
+            by,
+            ts_ms: 1,
+            until_ms: None,
+            deactivated: false,
+        })
+        .await
     };
     let barred = async || {
         let barred = Barred::load(&context, &tenant).await.unwrap();

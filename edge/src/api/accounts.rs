@@ -10,9 +10,12 @@ use axum::{Json as JsonResponse, Router};
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
+use region_cache::UserKey;
 use serde::Deserialize;
 use shard_client::calls;
 use tasks::clock::unix_ms;
+use wire::client::accounts::PatchAccount;
+use wire::command::Actor;
 use wire::limits::HTTP_BODY_BYTES;
 use wire::revocation::{ISSUED_HEADER, TokenRevocation};
 use wire::service::{ACCOUNTS, ADDRESS_HEADER, CallHead, Caller, REVOCATION_HEADER};
@@ -23,8 +26,9 @@ use crate::admission::Endpoint;
 use crate::admission::logins::{Credential, TURN_MIN};
 use crate::admission::requests::RequestPermits;
 use crate::extract::authenticate::{forwarded_for, mark_authenticated};
-use crate::extract::{self, NoParams, Parameters, PathParam, User};
+use crate::extract::{self, NoParams, Parameters, PathParam, User, user_id};
 use crate::problem::{Refused, internal};
+use crate::session::revocation::revoke;
 use crate::shared::Shared;
 
 /// Fits two of the longest passwords in JSON escapes.
@@ -39,12 +43,13 @@ pub(super) fn router() -> Router<Arc<Shared>> {
     };
     Router::new()
         .route("/v1/accounts", post(open(Operation::Register)).get(to("accounts")))
+        .route("/v1/invitations/check", post(open(Operation::Check)))
         .route("/v1/login", post(open(Operation::Login)))
         .route("/v1/login/refresh", post(open(Operation::Refresh)))
         .route("/v1/logout", post(open(Operation::Logout)))
         .route("/v1/password-resets", post(open(Operation::Reset)))
         .route("/v1/accounts/me/password", put(change_password))
-        .route("/v1/accounts/{user}", patch(set_roles))
+        .route("/v1/accounts/{user}", patch(change_account))
         .route("/v1/accounts/{user}/reset", post(to("create_reset").granting()))
         .route("/v1/invitations", post(to("invite").granting()).get(to("invitations")))
         .route("/v1/invitations/{id}", delete(to("revoke_invitation")))
@@ -54,6 +59,7 @@ pub(super) fn router() -> Router<Arc<Shared>> {
 /// The operations that need no token.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Operation {
+    Check,
     Register,
     Login,
     Refresh,
@@ -73,6 +79,8 @@ async fn without_token(
     request: Request,
 ) -> Result<Response, Refused> {
     let (name, credential) = match operation {
+        // Like a refresh, it hashes no password.
+        Operation::Check => ("check_invitation", Credential::RefreshToken),
         Operation::Register => ("register", Credential::Password),
         Operation::Login => ("login", Credential::Password),
         Operation::Reset => ("reset", Credential::Password),
@@ -104,8 +112,8 @@ async fn without_token(
         return erased.map_or_else(|| Ok(signed_out()), |refusal| Err(refusal.into()));
     }
     let reply = reply.map_err(|refused| erased.map_or(refused, Refused::from))?;
-    // A logout succeeds with any token, so it proves nothing.
-    if operation != Operation::Logout {
+    // A logout succeeds with any token, and a check can be repeated, so they prove nothing.
+    if ![Operation::Logout, Operation::Check].contains(&operation) {
         mark_authenticated(&extensions);
         shared.admission.logins.record_success(&tenant, permits.address);
     }
@@ -123,7 +131,9 @@ async fn without_token(
             }
             JsonResponse(login).into_response()
         }
-        Operation::Logout | Operation::Reset => StatusCode::NO_CONTENT.into_response(),
+        Operation::Check | Operation::Logout | Operation::Reset => {
+            StatusCode::NO_CONTENT.into_response()
+        }
     })
 }
 
@@ -141,15 +151,25 @@ async fn change_password(
 }
 
 /// `PATCH /v1/accounts/{user}`
-async fn set_roles(
+async fn change_account(
     State(shared): State<Arc<Shared>>,
     admin: User,
     PathParam(user): PathParam,
     request: Request,
 ) -> Result<Response, Refused> {
     let body = read(request, &shared).await?;
-    let head = CallHead { path: vec![user], ..head_of(admin, "set_roles") };
-    Ok(json_response(StatusCode::OK, call(&shared, head, body).await?))
+    let patch = extract::parse::<PatchAccount>(&body);
+    let Actor { tenant, user: by, .. } = admin.actor.clone();
+    let head = CallHead { path: vec![user.clone()], ..head_of(admin, "set_roles") };
+    let account = call(&shared, head, body).await?;
+    if let Some(deactivated) = patch?.deactivated {
+        if deactivated {
+            let key = UserKey { tenant: tenant.clone(), user: user_id(&user)? };
+            Box::pin(revoke(&shared.sessions, &key, None, Some(by))).await?;
+        }
+        shared.auth.refresh_suspensions(&tenant).await;
+    }
+    Ok(json_response(StatusCode::OK, account))
 }
 
 fn head_of(User { actor, claims }: User, operation: &str) -> CallHead {

@@ -74,6 +74,7 @@ pub(super) async fn config(
         dev_login,
         dev_tenants: dev_tenants.map(|tenant| tenant.id.to_string()).collect(),
         accounts: accounts.iter().map(ToString::to_string).collect(),
+        team_name: shared.env.world.team_name(),
         issuers: issuers.collect(),
         features: FEATURES.iter().chain(services).map(ToString::to_string).collect(),
     }))

@@ -223,7 +223,19 @@ pub(crate) async fn view(
     let id = path.conversation(&shared, &user)?;
     let members_after = members_after.as_deref().map(user_id).transpose()?;
     let query = administration::view_query(&user, members_after);
-    let answer = shared.route.query(id, Some(user.actor.clone()), query).await;
+    let read = |query| shared.route.query(id, Some(user.actor.clone()), query);
+    let answer = match read(query).await {
+        Err(refusal)
+            if refusal.code == id.non_member_code()
+                && id.kind.has_roles()
+                && shared.env.world.shows_directory(&user.actor) =>
+        {
+            // Whoever may join an open group sees it without its members.
+            let listing = read(Query::Listing { is_admin: false }).await;
+            listing.map_err(|other| if other.code.is_retryable() { other } else { refusal })
+        }
+        answer => answer,
+    };
     let (group, _) = group_payload(&shared, &user, answer)?;
     shared.app_audit.record_read(&user.actor, id).await?;
     Ok(JsonResponse(group))

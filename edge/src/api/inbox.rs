@@ -10,6 +10,7 @@ use axum::extract::State;
 use limits::overload::Work;
 use serde::Deserialize;
 use wire::ErrorCode;
+use wire::change::JoinPolicy;
 use wire::client::Meta;
 use wire::client::event::SettingsPayload;
 use wire::client::http::{InboxEntry, InboxResponse, LastEntry};
@@ -103,7 +104,8 @@ fn entry(item: InboxItem) -> InboxEntry {
     let unread = item.unread();
     let InboxItem { conversation, name, head_seq, read_seq, last_ts_ms, .. } = item;
     let InboxPreview { last, mentions, counterpart, avatar, app_settings, .. } = item.preview;
-    let SettingsPayload { external_id, frozen, .. } = SettingsPayload::new(&app_settings, &[]);
+    let SettingsPayload { external_id, frozen, join_policy, .. } =
+        SettingsPayload::new(&app_settings, &[]);
     let last = last.map(|last| LastEntry {
         seq: last.seq,
         sender: last.sender.to_string(),
@@ -129,6 +131,7 @@ fn entry(item: InboxItem) -> InboxEntry {
         external_id,
         meta: Meta::of_group(&app_settings),
         frozen,
+        join_policy: (join_policy != JoinPolicy::Invite).then_some(join_policy),
         message_ver: Some(item.preview_ver).filter(|ver| *ver > 0 && conversation.is_encrypted()),
     }
 }

@@ -137,13 +137,20 @@ impl<'a> Profiles<'a> {
     async fn read(&self, user: &UserId) -> Result<UserPayload, Refused> {
         let Some(own) = &self.privacy else {
             let person = person(self.shared, self.viewer, user.clone()).await?;
-            return Ok(UserPayload::new(user, &person.profile));
+            return Ok(self.payload(user, &person.profile));
         };
         let key = (self.viewer.tenant.clone(), user.clone());
         let privacy = self.shared.presences.read_privacy(&key).await?;
         let is_visible = consent::sees_profile((user, &privacy), (&self.viewer.user, own));
-        let profile = if is_visible { privacy.profile } else { Profile::default() };
-        Ok(UserPayload::new(user, &profile))
+        if !is_visible {
+            return Ok(UserPayload::new(user, &Profile::default()));
+        }
+        Ok(self.payload(user, &privacy.profile))
+    }
+
+    fn payload(&self, user: &UserId, profile: &Profile) -> UserPayload {
+        let deactivated = self.shared.auth.is_deactivated(&self.viewer.tenant, user);
+        UserPayload { deactivated, ..UserPayload::new(user, profile) }
     }
 }
 
@@ -210,7 +217,12 @@ async fn find(
     let cursor = params.cursor.as_deref();
     let (mut users, next) =
         directory::page(shared, actor, Catalog::Users, query, cursor, limit).await?;
-    users.retain(|user| !user.is_app() && !shared.auth.erased.rejects_user(&actor.tenant, user));
+    let (auth, tenant) = (&shared.auth, &actor.tenant);
+    users.retain(|user| {
+        !user.is_app()
+            && !auth.erased.rejects_user(tenant, user)
+            && !auth.is_deactivated(tenant, user)
+    });
     Ok((users, next))
 }
 

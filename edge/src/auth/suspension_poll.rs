@@ -96,6 +96,12 @@ pub(super) async fn check_now(
     cached.check(tenant, user, unix_ms())
 }
 
+/// After a failure, or if a concurrent poll stores an older list, the next poll corrects it.
+pub(super) async fn refresh(auth: &Arc<Auth>, tenant: &TenantId) {
+    let cached = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
+    Box::pin(poll(auth, STORED_LISTS, tenant, &cached, None, FIRST_TIMEOUT)).await;
+}
+
 fn start_polling(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
     auth.suspensions.add(tenant, |suspended| {
         auth.env

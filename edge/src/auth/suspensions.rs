@@ -1,6 +1,6 @@
 //! The cached suspension list of each tenant.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,6 +18,8 @@ pub(crate) struct Suspensions(RwLock<HashMap<TenantId, Arc<TenantSuspensions>>>)
 #[derive(Default)]
 pub(super) struct TenantSuspensions {
     list: RwLock<List>,
+    /// The deactivated users of that list.
+    pub(super) deactivated: RwLock<HashSet<UserId>>,
     /// Set when a list has been loaded.
     pub(super) first_poll: OnceCell<()>,
     is_used: AtomicBool,
@@ -34,6 +36,8 @@ pub(super) struct List {
 pub(super) struct Suspension {
     reason: String,
     until_ms: Option<u64>,
+    #[serde(default)]
+    deactivated: bool,
 }
 
 impl Suspensions {
@@ -78,6 +82,8 @@ impl TenantSuspensions {
     /// Replaces the list. Returns whether the new list has any entries.
     pub(super) fn replace(&self, list: List) -> bool {
         let has_users = !list.users.is_empty();
+        let deactivated = list.users.entries().filter(|(_, it)| it.deactivated);
+        *self.deactivated.write() = deactivated.map(|(user, _)| user.clone()).collect();
         *self.list.write() = list;
         has_users
     }

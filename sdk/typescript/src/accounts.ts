@@ -114,6 +114,11 @@ export class Accounts {
     }
   }
 
+  /** Fails with `forbidden` if an invitation or the setup code is wrong, expired or used up. */
+  checkInvitation(code: string): Promise<void> {
+    return this.#post("/v1/invitations/check", { code });
+  }
+
   /** Sets a password with a reset code, which ends all logins of the account. */
   resetPassword(reset: { code: string; password: string }): Promise<void> {
     return this.#post("/v1/password-resets", reset);

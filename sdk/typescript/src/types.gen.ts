@@ -1818,8 +1818,8 @@ export interface paths {
         options?: never;
         head?: never;
         /**
-         * Replace an account's roles
-         * @description Requires the `tenant_admin` role. Demoting the last admin is a `conflict`.
+         * Replace an account's roles, or deactivate it
+         * @description Requires the `tenant_admin` role. Demoting the last admin or deactivating oneself is a `conflict`.
          */
         patch: operations["changeAccount"];
         trace?: never;
@@ -1858,6 +1858,26 @@ export interface paths {
          */
         put: operations["changePassword"];
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/invitations/check": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Check an invitation without using it
+         * @description A wrong, expired or used code is `forbidden`.
+         */
+        post: operations["checkInvitation"];
         delete?: never;
         options?: never;
         head?: never;
@@ -3990,7 +4010,7 @@ export interface components {
          * @description The messages that trigger a notification.
          *
          *     - `all`: Every message.
-         *     - `mentions`: Only messages that mention the user.
+         *     - `mentions`: Messages that mention the user, and replies in the threads that they follow.
          *     - `none`: No messages.
          * @enum {string}
          */
@@ -4284,6 +4304,8 @@ export interface components {
             avatar_media_id: string | null;
             /** @description True if the user is a bot or an incoming webhook. */
             bot?: boolean;
+            /** @description True if a tenant admin has deactivated the user's account. */
+            deactivated?: boolean;
             /** @description The display name, or null if none is set. */
             display_name: string | null;
             /** @description The application's data, exactly as it was written. Absent if there is none. */
@@ -4709,7 +4731,7 @@ export interface components {
          *     }
          */
         EditMessage: {
-            /** @description The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`. */
+            /** @description The new text, up to 16384 bytes of UTF-8. It may be empty if the message has attachments. Required unless there is a `ciphertext`. */
             body?: string;
             /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
             ciphertext?: string | null;
@@ -4829,6 +4851,8 @@ export interface components {
             frozen: boolean;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
+            /** @description How users become members. Absent if it is `invite`. */
+            join_policy?: components["schemas"]["JoinPolicy"];
             /** @description The kind of conversation. */
             kind: components["schemas"]["ConversationKind"];
             /** @description The latest message. Absent if the conversation has no messages. */
@@ -5253,6 +5277,8 @@ export interface components {
             issuers: components["schemas"]["IssuerEntry"][];
             /** @description The region of the responding edge. */
             region: string;
+            /** @description The `display_name` of the only tenant with accounts. Absent if it has none. */
+            team_name?: string;
         };
         /**
          * @description An edge that accepts clients.
@@ -6340,6 +6366,8 @@ export interface components {
          *     }
          */
         AccountEntry: {
+            /** @description True if a tenant admin has deactivated the account. */
+            deactivated?: boolean;
             /** @description The tenant roles. */
             roles: string[];
             /** @description The opaque user id. */
@@ -6356,8 +6384,10 @@ export interface components {
          *     }
          */
         PatchAccount: {
+            /** @description `true` signs the user out and keeps them from signing in. Their messages stay. */
+            deactivated?: boolean | null;
             /** @description All roles of the account: any of `tenant_admin`, `moderator` and `compliance`. */
-            roles: string[];
+            roles?: string[] | null;
         };
         /**
          * @description A reset code or a setup code, for one use.
@@ -6387,6 +6417,18 @@ export interface components {
             current: string;
             /** @description The new password: 12 to 1,024 characters, and not a common one. */
             password: string;
+        };
+        /**
+         * @description Body of `POST /v1/invitations/check`.
+         * @example {
+         *       "code": "3f9c0a7e5b1d4c68a2e4f6071b8d9c35"
+         *     }
+         */
+        CheckInvitation: {
+            /** @description An invitation code or the setup code. */
+            code: string;
+            /** @description Required if several tenants have accounts. */
+            tenant?: string | null;
         };
         /**
          * @description Body of `POST /v1/password-resets`.
@@ -6706,6 +6748,8 @@ export interface components {
         Suspension: {
             /** @description The moderator who suspended the user. */
             by: string;
+            /** @description True if a tenant admin has deactivated the account. */
+            deactivated?: boolean;
             /** @description The reason, which is shown to the user. */
             reason: string;
             /** @description When the suspension started, in Unix milliseconds. */
@@ -7137,7 +7181,7 @@ export interface components {
          *     }
          */
         EditPayload: {
-            /** @description The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`. */
+            /** @description The new text, up to 16384 bytes of UTF-8. It may be empty if the message has attachments. Required unless there is a `ciphertext`. */
             body?: string;
             /** @description In an encrypted conversation, the MLS application message that replaces `body`, up to 32768 bytes. */
             ciphertext?: string;
@@ -7527,6 +7571,7 @@ export type AccountEntry = components['schemas']['AccountEntry'];
 export type PatchAccount = components['schemas']['PatchAccount'];
 export type AccountCode = components['schemas']['AccountCode'];
 export type ChangePassword = components['schemas']['ChangePassword'];
+export type CheckInvitation = components['schemas']['CheckInvitation'];
 export type ResetPassword = components['schemas']['ResetPassword'];
 export type LoginRequest = components['schemas']['LoginRequest'];
 export type LoginResponse = components['schemas']['LoginResponse'];
@@ -10482,7 +10527,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The roles apply to existing tokens within 5 s. */
+            /** @description The change applies at every edge within 5 s. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -10529,6 +10574,28 @@ export interface operations {
         };
         responses: {
             /** @description All other logins have ended. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    checkInvitation: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CheckInvitation"];
+            };
+        };
+        responses: {
+            /** @description The code can be used. */
             204: {
                 headers: {
                     [name: string]: unknown;

@@ -35,8 +35,8 @@ macro_rules! types {
 /// Types that clients send. A field is required if the server cannot parse the type without it.
 fn requests() -> Vec<Type> {
     types! {
-        accounts: ChangePassword CreateAccount CreateInvitation LoginRequest PatchAccount
-            RefreshRequest ResetPassword;
+        accounts: ChangePassword CheckInvitation CreateAccount CreateInvitation LoginRequest
+            PatchAccount RefreshRequest ResetPassword;
         content: AttachmentPayload MessageContent;
         http: ChangeMembers ChangeSettings CreateGroup CreateInvite DevTokenRequest EditMessage
             OpenConversation PostMessage StreamTokenRequest;

@@ -1,6 +1,6 @@
 import { rename, writeFile } from "node:fs/promises";
 import { expect } from "@playwright/test";
-import { PASSWORD, test } from "./support/team.ts";
+import { test } from "./support/team.ts";
 
 test("an admin manages invitations, people and groups, and the audit log names them", async ({
   chat,
@@ -23,7 +23,6 @@ test("an admin manages invitations, people and groups, and the audit log names t
   await expect(ann.button("Revoke")).toHaveCount(0);
   const bob = await chat.newDevice();
   await bob.page.goto(link);
-  await bob.submit({ Username: "late", Password: PASSWORD });
   await expect(bob.page.getByRole("alert")).toContainText("Ask an administrator");
   await bob.page.getByRole("link", { name: "existing account" }).click();
   await team.signIn(bob, "bob");

@@ -40,6 +40,7 @@ test("open pages, closed pages and SDK clients converge after a restore", async 
     for (const tab of [open, closed]) {
       await expect(tab.bodies).toHaveText(all);
       await expect(tab.page.getByText("Vanished")).toBeHidden();
+      await expect(tab.page.getByRole("alert")).toContainText("restored from a backup");
     }
     for (const { bodies } of copies) await expect.poll(() => bodies).toEqual(all);
   } finally {

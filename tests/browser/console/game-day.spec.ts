@@ -70,7 +70,10 @@ test("a foreign Host header is rejected, except for health probes and metric scr
   const response = await foreign.goto(`http://evil.localhost:${new URL(admin).port}/console/`);
   expect(response?.status()).toBe(403);
   await foreign.close();
-  const get = (path: string) => request.get(admin + path, { headers: { host: "hearth.svc:9400" } });
+  // Bob writes at this region's edge.
+  const origin = mesh.region("us-east").admin;
+  const get = (path: string) =>
+    request.get(origin + path, { headers: { host: "hearth.svc:9400" } });
   for (const path of ["/status", "/v1/mesh", "/v1/mesh/stream", "/v1/orders"]) {
     expect((await get(path)).status(), path).toBe(403);
   }

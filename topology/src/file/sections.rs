@@ -111,6 +111,9 @@ section! {
         name: Option<Text> = required(r#""demo""#),
         /// Zone that stores the tenant's data.
         zone: Option<Text> = required(r#""global""#),
+        /// The team's name on the web page, if this is the only tenant with accounts. It is public.
+        /// Defaults to the page's host name.
+        display_name: Option<Text> = optional(r#""Acme""#),
         /// Default durability class of new conversations: "region" or "multi-region". Existing ones keep
         /// theirs. Inboxes and settings have the zone's strongest class.
         durability: Option<Located<Durability>> = required(r#""multi-region""#),
@@ -143,6 +146,8 @@ section! {
         /// Whether users can register with an invitation and sign in with a password. Turning it off
         /// rejects their tokens, but keeps the accounts.
         accounts: bool = default("false"),
+        /// The notification level with which a new account starts: "all", "mentions" or "none".
+        notify: wire::person::Notify = default(r#""all""#),
         /// Whether users can erase their own account.
         self_erasure: bool = default("false"),
         /// Whether new conversations are end-to-end encrypted: "allowed" lets their creator choose,

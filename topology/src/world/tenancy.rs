@@ -32,6 +32,8 @@ pub struct Tenancy {
     pub users_may: UsersMay,
     /// See [`Tenant::accounts`].
     pub accounts: bool,
+    /// See [`Tenant::notify`].
+    pub notify: wire::person::Notify,
     /// See [`Tenant::self_erasure`].
     pub self_erasure: bool,
     /// See [`Tenant::e2ee`].
@@ -56,6 +58,7 @@ impl Tenancy {
             directory: tenant.directory,
             users_may: tenant.users_may,
             accounts: tenant.accounts,
+            notify: tenant.notify,
             self_erasure: tenant.self_erasure,
             e2ee: tenant.e2ee,
             retention_grace_s: tenant.retention_grace_s,
@@ -144,6 +147,13 @@ impl World {
         let mut ids: Vec<_> = self.with_tenants(|all| all.iter().filter_map(id).collect());
         ids.sort();
         ids
+    }
+
+    /// Returns the display name of the only tenant that has accounts.
+    #[must_use]
+    pub fn team_name(&self) -> Option<String> {
+        let id = self.accounts_tenant(None).ok()?;
+        self.with_tenants(|all| all.iter().find(|it| it.id == id)?.display_name.clone())
     }
 
     /// Returns the named tenant, or else the only one that has accounts.

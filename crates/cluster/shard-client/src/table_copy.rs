@@ -86,6 +86,11 @@ impl<K: Clone + Eq + Hash, V: Clone> TableCopy<K, V> {
         self.0.values().rev().find_map(|part| part.entries.get(key))
     }
 
+    /// Returns the entries in any order.
+    pub fn entries(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.0.values().flat_map(|part| part.entries.iter())
+    }
+
     /// Returns the values in any order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.0.values().flat_map(|part| part.entries.values())

@@ -4,6 +4,8 @@
 //! to a group or direct conversation by [taking part](consenting_users) in it, and is then visible
 //! to its members. Consent ends with the membership. It is recorded in the user's stream, and
 //! travels between edges in their [`Privacy`].
+//!
+//! The readers of a channel cannot see each other. They see only the profiles of its authors.
 
 use wire::change::{Change, Event};
 use wire::person::ShowPresence;
@@ -18,16 +20,15 @@ use crate::rights::{self, Action};
 /// Maximum number of a user's conversations that count as shared, so that their hashes fit in a
 /// mesh frame.
 const SHARED_CONVERSATIONS_MAX: usize = 16_384;
+/// The same for their channels.
+const SHARED_CHANNELS_MAX: usize = 1_024;
 /// The bit of a conversation's hash that records consent.
 const CONSENT: u64 = 1;
 
 /// A user, with the state of their stream.
 pub type Party<'a> = (&'a UserId, &'a Privacy);
 
-/// Returns whether this kind of conversation can count as shared. The readers of a channel cannot
-/// see each other.
-#[must_use]
-pub fn can_be_shared(kind: ConversationKind) -> bool {
+fn can_be_shared(kind: ConversationKind) -> bool {
     matches!(kind, ConversationKind::Group | ConversationKind::Direct)
 }
 
@@ -46,7 +47,9 @@ pub fn consenting_users(change: &Change) -> impl Iterator<Item = &UserId> {
         &[]
     };
     let users = placed.iter().map(|(user, _)| user).chain(participant(change));
-    users.filter(|_| can_be_shared(change.conversation.kind))
+    let kind = change.conversation.kind;
+    let is_post = kind == ConversationKind::Channel && matches!(change.event, Event::Message(_));
+    users.filter(move |_| can_be_shared(kind) || is_post)
 }
 
 /// Returns the member who takes part in the conversation with this change, if any.
@@ -80,18 +83,26 @@ fn participant(change: &Change) -> Option<&UserId> {
 
 /// Returns the value of [`Privacy::conversations`].
 pub(crate) fn conversation_hashes(inbox: &Inbox) -> Vec<u64> {
-    let shared = inbox.iter_by_id(None).filter(|(id, _)| can_be_shared(id.kind));
-    let mut hashes: Vec<u64> = shared
-        .take(SHARED_CONVERSATIONS_MAX)
+    hashes(inbox, can_be_shared, SHARED_CONVERSATIONS_MAX)
+}
+
+/// Returns the value of [`Privacy::channels`].
+pub(crate) fn channel_hashes(inbox: &Inbox) -> Vec<u64> {
+    hashes(inbox, |kind| kind == ConversationKind::Channel, SHARED_CHANNELS_MAX)
+}
+
+fn hashes(inbox: &Inbox, has_kind: fn(ConversationKind) -> bool, count_max: usize) -> Vec<u64> {
+    let listed = inbox.iter_by_id(None).filter(|(id, _)| has_kind(id.kind));
+    let mut hashes: Vec<u64> = listed
+        .take(count_max)
         .map(|(id, _)| (xxh3_64(&id.unique) & !CONSENT) | u64::from(inbox.has_consent(&id)))
         .collect();
     hashes.sort_unstable();
     hashes
 }
 
-/// Returns whether `user` has consented, for each conversation of which both are members.
-fn consents<'a>(user: &'a Privacy, viewer: &'a Privacy) -> impl Iterator<Item = bool> {
-    let (own, other) = (&user.conversations, &viewer.conversations);
+/// Returns whether the user with the `own` hashes has consented, for each hash that both lists have.
+fn consents<'a>(own: &'a [u64], other: &'a [u64]) -> impl Iterator<Item = bool> {
     let is_own_shorter = own.len() <= other.len();
     let (fewer, more) = if is_own_shorter { (own, other) } else { (other, own) };
     fewer.iter().filter_map(move |hash| {
@@ -102,13 +113,13 @@ fn consents<'a>(user: &'a Privacy, viewer: &'a Privacy) -> impl Iterator<Item = 
 }
 
 fn shares_with(user: &Privacy, viewer: &Privacy) -> bool {
-    consents(user, viewer).any(|has_consented| has_consented)
+    consents(&user.conversations, &viewer.conversations).any(|has_consented| has_consented)
 }
 
 /// Returns whether two users are members of the same conversation, with or without consent.
 #[must_use]
 pub fn have_common_conversation(user: &Privacy, viewer: &Privacy) -> bool {
-    consents(user, viewer).next().is_some()
+    consents(&user.conversations, &viewer.conversations).next().is_some()
 }
 
 fn blocks(blocker: &Privacy, target: &UserId) -> bool {
@@ -146,9 +157,9 @@ pub fn sees_all_profiles(has_directory: bool, roles: &[impl AsRef<str>]) -> bool
 /// Returns whether `viewer` sees the profile and avatar of `user` without the directory or a role.
 #[must_use]
 pub fn sees_profile((user, user_privacy): Party<'_>, (viewer, viewer_privacy): Party<'_>) -> bool {
-    user == viewer
-        || user.is_app()
-        || (shares_with(user_privacy, viewer_privacy) && !blocks(user_privacy, viewer))
+    let is_shared = shares_with(user_privacy, viewer_privacy)
+        || consents(&user_privacy.channels, &viewer_privacy.channels).any(|has_posted| has_posted);
+    user == viewer || user.is_app() || (is_shared && !blocks(user_privacy, viewer))
 }
 
 #[cfg(test)]
@@ -175,6 +186,7 @@ mod tests {
                 conversations: vec![7],
                 marked_unread: Vec::new(),
                 has_signed_in: false,
+                channels: Vec::new(),
             },
         );
         let open = Privacy { conversations: vec![3, 7], ..Privacy::default() };

@@ -14,13 +14,13 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use smol_str::SmolStr;
-use wire::ConversationId;
 use wire::change::{
     Activity, Configured, Consented, Joined, Left, Mentioned, StreamPosition, ThreadState,
 };
 use wire::command::Answer;
 use wire::limits::SYNC_CHANGES;
 use wire::person::{ConversationSettings, Notify};
+use wire::{ConversationId, ConversationKind};
 
 use crate::activity;
 use crate::projection::{ActivityRow, ConfiguredRow, ConsentRow, InboxRow};
@@ -221,7 +221,14 @@ impl Inbox {
     /// Returns the user's settings for a conversation.
     #[must_use]
     pub fn settings(&self, id: &ConversationId) -> ConversationSettings {
-        self.configured.get(id).copied().unwrap_or_default().with_default(self.notify)
+        self.configured.get(id).copied().unwrap_or_default().with_default(self.default_level(id))
+    }
+
+    /// Returns the level of a conversation that has none of its own. A direct message addresses the
+    /// user as a mention does.
+    pub(crate) fn default_level(&self, id: &ConversationId) -> Notify {
+        let is_direct = id.kind == ConversationKind::Direct;
+        if is_direct && self.notify == Notify::Mentions { Notify::All } else { self.notify }
     }
 
     /// Returns the conversations that the user has marked as unread.

@@ -53,6 +53,7 @@ pub fn privacy(profile: &Profile, data: &PrivateData) -> Privacy {
         show_presence: data.settings.show_presence,
         conversations: data.conversations.clone(),
         profile: profile.clone(),
+        channels: data.channels.clone(),
     }
 }
 

@@ -43,7 +43,8 @@ pub struct UserSettings {
     /// Whether unread direct messages and mentions are mailed while the user is offline.
     #[serde(default)]
     pub email_digest: bool,
-    /// The notification level of conversations that have none of their own.
+    /// The notification level of conversations that have none of their own. `mentions` does not
+    /// restrict direct conversations.
     #[serde(default)]
     pub notify: Notify,
 }
@@ -151,7 +152,7 @@ pub enum Notify {
     /// Every message.
     #[default]
     All,
-    /// Only messages that mention the user.
+    /// Messages that mention the user, and replies in the threads that they follow.
     Mentions,
     /// No messages.
     None,

@@ -47,6 +47,9 @@ pub struct Privacy {
     /// The user's public profile.
     #[serde(default)]
     pub profile: Profile,
+    /// See [`PrivateData::channels`](crate::command::PrivateData::channels).
+    #[serde(default)]
+    pub channels: Vec<u64>,
 }
 
 crate::record!(Privacy);
@@ -62,7 +65,8 @@ impl Privacy {
             + status_text.len()
             + username.len()
             + meta.len();
-        self.blocked.len() + self.conversations.len() + text_bytes / size_of::<u64>()
+        let hashes = self.blocked.len() + self.conversations.len() + self.channels.len();
+        hashes + text_bytes / size_of::<u64>()
     }
 }
 

@@ -120,6 +120,7 @@ impl Accounts<'_> {
         let change = ProfileChange {
             display_name: Some(name.into()),
             username: Some(account.username.as_str().into()),
+            notify: self.context.world.tenancy(self.tenant).map(|tenancy| tenancy.notify),
             ..ProfileChange::default()
         };
         self.context

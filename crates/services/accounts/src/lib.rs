@@ -110,6 +110,7 @@ impl Handler for Api {
             _ if !self.context.world.has_accounts(&tenant) => {
                 Err(Refusal::new(ErrorCode::NotFound, "this tenant has no accounts"))
             }
+            "check_invitation" => accounts.check_invitation(attempts, call).await,
             "register" => accounts.register(attempts, call).await,
             "login" => accounts.log_in(attempts, call).await,
             "refresh" => accounts.refresh(attempts, call).await,
@@ -123,7 +124,7 @@ impl Handler for Api {
             "resume_invitation" => accounts.resume_invitation(call).await,
             "revoke_invitation" => accounts.revoke_invitation(call).await,
             "accounts" => accounts.list(call).await,
-            "set_roles" => accounts.set_roles(call).await,
+            "set_roles" => accounts.change(call).await,
             _ => Err(call.unsupported()),
         }
     }

@@ -11,7 +11,6 @@ use wire::{Subject, UserId};
 use crate::account::Account;
 use crate::invitations::Invitation;
 use crate::login::Login;
-use crate::roles;
 use crate::tables::{Accounts, GRANTORS, USERS};
 
 #[boxed_async]
@@ -29,9 +28,11 @@ impl Accounts<'_> {
     /// Returns an account for a takeout, or null. Its logins are among the takeout's devices.
     pub(crate) async fn export(&self, call: Call) -> Result<Reply, Refusal> {
         let user = UserId::new(call.path(0)?).map_err(bad_request)?;
-        let account = self.find(&self.subject(&user)).await?;
+        let Some(account) = self.find(&self.subject(&user)).await? else {
+            return Ok(Reply::json(200, &()));
+        };
         let staff = Staff::load(self.context, self.tenant).await?;
-        Ok(Reply::json(200, &account.map(|account| roles::entry(&account, &staff))))
+        Ok(Reply::json(200, &self.entry(&account, &staff).await?))
     }
 
     /// Repeats a decision, unless the store has it or a later one.

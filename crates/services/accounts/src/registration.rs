@@ -14,7 +14,7 @@ use boxed_async::boxed_async;
 use conversation::sequencer::check_profile;
 use service::{Call, Reply};
 use tasks::clock::unix_ms;
-use wire::client::accounts::{AccountCreated, CreateAccount};
+use wire::client::accounts::{AccountCreated, CheckInvitation, CreateAccount};
 use wire::command::Refusal;
 use wire::person::ProfileChange;
 use wire::{ErrorCode, Subject};
@@ -52,10 +52,7 @@ impl Accounts<'_> {
         })?;
         // Only the holder of a code can cause a hash, or learn that a name is taken.
         let id = digest(&code);
-        let Some(invitation) = self.usable_invitation(&id).await? else {
-            attempts.record_wrong_secret(&address, Instant::now())?;
-            return Err(wrong_code());
-        };
+        let invitation = self.require_invitation(attempts, &address, &id).await?;
         if self.find_by_name(&username).await?.is_some() {
             return Err(name_taken());
         }
@@ -83,6 +80,30 @@ impl Accounts<'_> {
             tracing::warn!(tenant = %self.tenant, %error, "a registration will be completed at its first login");
         }
         Ok(Reply::json(201, &AccountCreated { user_id: account.user.to_string() }))
+    }
+
+    /// `POST /v1/invitations/check`
+    pub(crate) async fn check_invitation(
+        &self,
+        attempts: &Attempts,
+        mut call: Call,
+    ) -> Result<Reply, Refusal> {
+        let CheckInvitation { code, .. } = call.json().await?;
+        self.require_invitation(attempts, &address_of(&call), &digest(&code)).await?;
+        Ok(Reply::empty())
+    }
+
+    async fn require_invitation(
+        &self,
+        attempts: &Attempts,
+        address: &str,
+        id: &str,
+    ) -> Result<Invitation, Refusal> {
+        let Some(invitation) = self.usable_invitation(id).await? else {
+            attempts.record_wrong_secret(address, Instant::now())?;
+            return Err(wrong_code());
+        };
+        Ok(invitation)
     }
 
     /// Frees a username, unless another account has claimed it.

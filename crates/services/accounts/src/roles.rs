@@ -1,13 +1,16 @@
-//! The list of accounts, and their tenant roles. Edges learn of a change through their revocation
-//! poll and apply it to existing tokens, so the user stays signed in.
+//! The list of accounts, their tenant roles and their deactivation. Edges learn of new roles through
+//! their revocation poll and apply them to existing tokens, so the user stays signed in.
 
 use boxed_async::boxed_async;
+use futures_util::future::try_join_all;
 use serde_json::json;
 use service::staff::{self, Staff};
-use service::{Call, Reply, audit, bad_request};
+use service::suspensions::{Suspension, Suspensions};
+use service::{Call, Reply, audit, bad_request, sanctions};
 use tasks::clock::unix_ms;
 use wire::client::accounts::{AccountEntry, AccountsResponse, PatchAccount};
 use wire::command::Refusal;
+use wire::revocation::TokenRevocation;
 use wire::service::{REVOCATION_HEADER, TENANT_ROLES};
 use wire::{ErrorCode, UserId};
 
@@ -25,22 +28,64 @@ impl Accounts<'_> {
         let Page { entries, next } = self.page::<Account>(USERS, query).await?;
         let staff = Staff::load(self.context, self.tenant).await?;
         let active = entries.iter().filter(|(_, account)| !account.is_pending);
-        let accounts = active.map(|(_, account)| entry(account, &staff)).collect();
+        let accounts = try_join_all(active.map(|(_, account)| self.entry(account, &staff))).await?;
         Ok(Reply::json(200, &AccountsResponse { accounts, next }))
     }
 
     /// `PATCH /v1/accounts/{user}`. After an error, a retry repeats every step.
-    pub(crate) async fn set_roles(&self, mut call: Call) -> Result<Reply, Refusal> {
+    pub(crate) async fn change(&self, mut call: Call) -> Result<Reply, Refusal> {
         let admin = Admin::of(&call)?;
-        let PatchAccount { roles: requested } = call.json().await?;
+        let PatchAccount { roles, deactivated } = call.json().await?;
+        let account = self.require(call.path(0)?.to_owned()).await?;
+        if deactivated == Some(true) && admin.actor.user == account.user {
+            return Err(Refusal::new(ErrorCode::Conflict, "only another admin can deactivate you"));
+        }
+        let mut revocation = None;
+        if let Some(roles) = roles {
+            revocation = Some(self.set_roles(&admin, &account, &roles).await?);
+        }
+        let staff = Staff::load(self.context, self.tenant).await?;
+        // Admins must not reactivate themselves before their edge has learned of it.
+        if let Some(deactivated) = deactivated.filter(|_| admin.actor.user != account.user) {
+            admin.confirm(&staff)?;
+            self.set_deactivated(&admin, &account.user, deactivated).await?;
+        }
+        let entry = self.entry(&account, &staff).await?;
+        Ok(Reply::json(200, &entry).header(REVOCATION_HEADER, json!(revocation)))
+    }
+
+    /// The edge signs the user out, so that a reactivation revives no token.
+    async fn set_deactivated(
+        &self,
+        admin: &Admin,
+        user: &UserId,
+        deactivated: bool,
+    ) -> Result<(), Refusal> {
+        if deactivated {
+            let by = admin.actor.user.clone();
+            let suspension = Suspension::deactivation(user.clone(), by, unix_ms());
+            return sanctions::impose(self.context, &admin.actor, &suspension).await;
+        }
+        // A moderator's suspension stays.
+        let suspension = Suspensions::new(self.context, self.tenant).find(user, unix_ms()).await?;
+        if suspension.is_none_or(|it| it.deactivated) {
+            sanctions::lift(self.context, &admin.actor, user).await?;
+        }
+        Ok(())
+    }
+
+    async fn set_roles(
+        &self,
+        admin: &Admin,
+        account: &Account,
+        requested: &[String],
+    ) -> Result<TokenRevocation, Refusal> {
         let mut roles = TENANT_ROLES.map(str::to_owned).to_vec();
         if !requested.iter().all(|role| roles.contains(role)) {
             return Err(bad_request(format!("roles: each must be one of {}", roles.join(", "))));
         }
         roles.retain(|role| requested.contains(role));
         let lacks_role = !staff::is_admin(&roles);
-        let user = call.path(0)?.to_owned();
-        let account = self.require(user).await?;
         let user = &account.user;
         let assign = |staff: &mut Staff, admins: &[UserId]| {
             if lacks_role {
@@ -64,14 +109,20 @@ impl Accounts<'_> {
         let staff = outcome?;
         let revocation = self.publish_roles(user, &staff).await?;
         self.end_role_change(&intent).await;
-        Ok(Reply::json(200, &entry(&account, &staff)).header(REVOCATION_HEADER, json!(revocation)))
+        Ok(revocation)
     }
-}
 
-pub(crate) fn entry(account: &Account, staff: &Staff) -> AccountEntry {
-    AccountEntry {
-        user_id: account.user.to_string(),
-        username: account.username.clone(),
-        roles: staff.roles_of(&account.user),
+    pub(crate) async fn entry(
+        &self,
+        account: &Account,
+        staff: &Staff,
+    ) -> Result<AccountEntry, Refusal> {
+        let suspensions = Suspensions::new(self.context, self.tenant);
+        Ok(AccountEntry {
+            user_id: account.user.to_string(),
+            username: account.username.clone(),
+            roles: staff.roles_of(&account.user),
+            deactivated: suspensions.is_deactivated(&account.user).await?,
+        })
     }
 }

@@ -76,6 +76,8 @@ pub enum Decision {
     Suspension {
         user: Person,
         until_ms: Option<u64>,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        deactivated: bool,
     },
     Reinstatement {
         user: Person,

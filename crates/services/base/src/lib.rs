@@ -10,6 +10,7 @@
 //! | [`audit`] | a tenant's audit log |
 //! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended users, whom edges reject |
+//! | [`sanctions`] | imposes and lifts a suspension |
 //! | [`bots`] | the creators of a tenant's bots |
 //! | [`staff`] | the tenant roles of built-in accounts, and the protection of the last admin |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
@@ -55,6 +56,7 @@ pub mod pools;
 pub mod profiles;
 mod progress;
 pub mod revocations;
+pub mod sanctions;
 pub mod server;
 pub mod staff;
 mod stored_tenant;

@@ -1,5 +1,5 @@
 //! A tenant's suspended users, whom edges reject. Edges poll the list through the moderation
-//! service.
+//! service. The deactivation of an account is a suspension that only a tenant admin can lift.
 
 use std::collections::HashSet;
 
@@ -38,9 +38,19 @@ pub struct Suspension {
     /// When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
+    /// True if a tenant admin has deactivated the account.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deactivated: bool,
 }
 
 impl Suspension {
+    /// Returns the suspension of a deactivated account.
+    #[must_use]
+    pub fn deactivation(user_id: UserId, by: UserId, ts_ms: u64) -> Self {
+        let reason = "this account is deactivated".to_owned();
+        Self { user_id, reason, by, ts_ms, until_ms: None, deactivated: true }
+    }
+
     /// Returns the reserved id under which a restore suspends a user whom its backup does not know.
     #[must_use]
     pub fn placeholder(subject: &Subject) -> UserId {
@@ -57,7 +67,7 @@ impl Suspension {
     /// Returns the response to an edge's poll, which omits the moderators.
     #[must_use]
     pub fn poll_reply(version: u64, update: PartUpdate<UserId, Self>) -> Reply {
-        let shown = |it: Self| json!({"reason": it.reason, "until_ms": it.until_ms});
+        let shown = |it: Self| json!({"reason": it.reason, "until_ms": it.until_ms, "deactivated": it.deactivated});
         Reply::json(200, &(version, update.map(|user| user, shown)))
     }
 
@@ -193,6 +203,10 @@ impl Suspensions {
     pub async fn find(&self, user: &UserId, now_ms: u64) -> Result<Option<Suspension>, Refusal> {
         let stored = self.table.get::<Suspension>(&format!("{USER_PREFIX}{user}")).await?;
         Ok(stored.filter(|it| it.is_in_force(now_ms)))
+    }
+
+    pub async fn is_deactivated(&self, user: &UserId) -> Result<bool, Refusal> {
+        Ok(user.is_account() && self.find(user, 0).await?.is_some_and(|it| it.deactivated))
     }
 
     /// Returns all suspensions, including some that have ended.

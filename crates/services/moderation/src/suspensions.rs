@@ -1,23 +1,16 @@
 //! Suspends users and lifts suspensions. The edges poll the list and enforce it.
 
 use std::num::NonZeroU32;
-use std::time::Duration;
 
 use serde::Deserialize;
-use serde_json::json;
-use service::decisions::{self, Decision, Person};
-use service::succession::Succession;
 use service::suspensions::{PartUpdate, Suspension, Suspensions};
-use service::{Call, Reply, ServiceContext, audit, staff};
+use service::{Call, Reply, ServiceContext, sanctions};
 use tasks::clock::unix_ms;
 use wire::change::StreamPosition;
 use wire::command::{Actor, Refusal};
 use wire::{Epoch, ErrorCode, Part, UserId};
 
 use crate::text::check_reason;
-
-/// The time that a suspension's response waits for the user's groups to get another owner.
-const SUCCESSION_WAIT: Duration = Duration::from_secs(3);
 
 /// Request body of `PUT /v1/moderation/suspensions/{user}`.
 #[derive(Deserialize)]
@@ -37,23 +30,12 @@ pub(crate) async fn suspend(
     user_id: UserId,
     SuspendUser { reason, duration_s }: SuspendUser,
 ) -> Result<Suspension, Refusal> {
-    check_target(moderator, &user_id)?;
+    check_target(context, moderator, &user_id).await?;
     check_reason(&reason)?;
     let (by, ts_ms) = (moderator.user.clone(), unix_ms());
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
-    let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
-    let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
-    let suspensions = Suspensions::new(context, &moderator.tenant);
-    let suspend = suspensions.suspend(&suspension);
-    let suspend = Box::pin(audit::perform(context, moderator, "user.suspend", detail, suspend));
-    staff::unless_last_admin(context, &moderator.tenant, &suspension.user_id, suspend).await?;
-    let user = person(context, moderator, &suspension.user_id)?;
-    let decision = Decision::Suspension { user, until_ms };
-    decisions::record(context, &moderator.tenant, ts_ms, decision).await?;
-    // The suspension is in force, and must not appear to fail because one group is unavailable.
-    // The consumer in `successions` completes what this attempt leaves undone.
-    let succession = Succession::new(context, &moderator.tenant, &suspension.user_id);
-    _ = tokio::time::timeout(SUCCESSION_WAIT, succession.appoint_all()).await;
+    let suspension = Suspension { user_id, reason, by, ts_ms, until_ms, deactivated: false };
+    sanctions::impose(context, moderator, &suspension).await?;
     Ok(suspension)
 }
 
@@ -62,22 +44,17 @@ pub(crate) async fn lift(
     moderator: &Actor,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    check_target(moderator, user)?;
-    let suspensions = Suspensions::new(context, &moderator.tenant);
-    let detail = json!({"user_id": user});
-    audit::perform(context, moderator, "user.reinstate", detail, suspensions.lift(user)).await?;
-    let decision = Decision::Reinstatement { user: person(context, moderator, user)? };
-    decisions::record(context, &moderator.tenant, unix_ms(), decision).await
+    check_target(context, moderator, user).await?;
+    sanctions::lift(context, moderator, user).await
 }
 
-fn person(context: &ServiceContext, moderator: &Actor, user: &UserId) -> Result<Person, Refusal> {
-    let subject = Suspension::subject_of(&moderator.tenant, user);
-    Ok(Person { subject, ..Person::new(&context.world, &moderator.tenant, user)? })
-}
-
-/// Rejects an action on `app:` or on the moderator's own account. Moderators could otherwise lift
-/// their own suspension before their edge enforces it.
-fn check_target(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
+/// Rejects an action on `app:`, on a deactivated account or on the moderator's own. Moderators could
+/// otherwise lift their own suspension before their edge enforces it.
+async fn check_target(
+    context: &ServiceContext,
+    moderator: &Actor,
+    user: &UserId,
+) -> Result<(), Refusal> {
     if user.has_app_prefix() {
         return Err(service::bad_request("the application's backend cannot be suspended"));
     }
@@ -86,6 +63,10 @@ fn check_target(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
             ErrorCode::Forbidden,
             "moderators cannot change their own suspension",
         ));
+    }
+    if Suspensions::new(context, &moderator.tenant).is_deactivated(user).await? {
+        let message = "this account is deactivated; a tenant admin can reactivate it";
+        return Err(Refusal::new(ErrorCode::Conflict, message));
     }
     Ok(())
 }

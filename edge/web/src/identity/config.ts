@@ -26,3 +26,13 @@ export function hasFeature(feature: string): boolean {
 export function edgeUrls(): string[] {
   return [...new Set([location.origin, ...(config.value?.edges ?? []).map(({ url }) => url)])];
 }
+
+/** Returns whether the mesh has one region, so that regions and durability mean nothing to users. */
+export function isSingleRegion(): boolean {
+  return new Set(config.value?.edges.map(({ region }) => region)).size === 1;
+}
+
+/** A team's server is known by its host name, unless its operator has named it. */
+export function siteName(): string {
+  return config.value?.team_name ?? (config.value?.accounts ? location.hostname : "Hearth");
+}

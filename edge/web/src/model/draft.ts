@@ -29,7 +29,7 @@ interface Content {
    */
   sentAs?: string;
   /** The message being edited, and the draft to restore after the edit. */
-  editing?: { seq: number; meta?: unknown; before: Content };
+  editing?: { seq: number; meta?: unknown; hasFiles?: boolean; before: Content };
 }
 
 interface StoredContent extends Content {
@@ -106,7 +106,7 @@ export class Draft {
 
   get isEmpty(): boolean {
     const { text, editing } = this.content.value;
-    return !text.trim() && (Boolean(editing) || this.uploads.value.length === 0);
+    return !text.trim() && !(editing ? editing.hasFiles : this.uploads.value.length > 0);
   }
 
   /** The failed uploads of submitted messages. */
@@ -146,9 +146,10 @@ export class Draft {
 
   edit(message: MessageContent & Pick<Message, "seq">): void {
     const { seq, meta } = message;
+    const hasFiles = Boolean(message.attachments?.length);
     this.set({
       text: this.textOf(message),
-      editing: { seq, meta, before: this.contentBeforeEdit() },
+      editing: { seq, meta, hasFiles, before: this.contentBeforeEdit() },
     });
   }
 
@@ -202,7 +203,7 @@ export class Draft {
     const mustWait = this.uploads.value.length + this.pending.value.length > 0;
     if (!sent.editing && !this.submitted && mustWait) return this.sendAfterUploads(users);
     const sentText = stripPrefix(this.submitted, sent.text);
-    if (!sentText.trim()) return;
+    if (!sentText.trim() && !sent.editing?.hasFiles) return;
     const id = sent.sentAs ?? newMessageId();
     if (!this.submitted) this.set({ ...sent, sentAs: id });
     this.submitted = sent.text;

@@ -3,10 +3,11 @@
 import type { InboxEntry as Row } from "@hearth/client";
 import { computed } from "@preact/signals";
 import { isEmbedded } from "../embed/host.ts";
+import { language } from "../text/language.ts";
 import { foldName } from "../text/names.ts";
 import { inbox } from "./chat.ts";
 import { isEncrypted } from "./encryption.ts";
-import { matches, nameOf, profile } from "./people.ts";
+import { hasDirectory, matches, nameOf, profile } from "./people.ts";
 
 export type { Row };
 
@@ -19,12 +20,26 @@ export function usesEncryption(): boolean {
   return !isEmbedded && hasEncrypted.value;
 }
 
-/** Divides rows into the sections of the sidebar, in their order. */
+/**
+ * Divides rows into the sections of the sidebar, in their order. A team's groups keep their places,
+ * whereas those of an application, such as orders, stay sorted by activity.
+ */
 export function sections(rows: Row[]) {
+  const groups = rows.filter(({ kind }) => kind !== "direct");
+  const { compare } = new Intl.Collator(language.value, { numeric: true });
+  const byName = (a: Row, b: Row) =>
+    Number(b.settings.pinned) - Number(a.settings.pinned) ||
+    compare(titleOf(a), titleOf(b)) ||
+    compare(a.conversation_id, b.conversation_id);
   return {
-    groups: rows.filter(({ kind }) => kind !== "direct"),
+    groups: isEmbedded ? groups : groups.sort(byName),
     direct: rows.filter(({ kind }) => kind === "direct"),
   };
+}
+
+/** Without a directory no group is open, so none is marked. */
+export function isPrivate({ kind, join_policy }: Row): boolean {
+  return kind !== "direct" && join_policy !== "open" && hasDirectory.value && !isEmbedded;
 }
 
 export function titleOf(row: Row): string {

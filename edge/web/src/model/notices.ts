@@ -61,7 +61,8 @@ async function notify({ conversation, payload }: EventOf<"message">): Promise<vo
   const cursor = thread ? threads.readSeq(conversation, thread) : row.read_seq;
   if (payload.seq <= Math.max(cursor, lastNotifiedSeq.get(conversation) ?? 0)) return;
   lastNotifiedSeq.set(conversation, payload.seq);
-  const subscribed = inbox.notifyLevel(row) === "all" || mentionsMe(payload.mentions);
+  // Whether the user follows the thread of a reply is checked below.
+  const subscribed = inbox.notifyLevel(row) === "all" || mentionsMe(payload.mentions) || thread;
   const quiet =
     !subscribed ||
     inbox.isMuted(row) ||
@@ -135,6 +136,8 @@ export function errorText(error: unknown, texts: Record<string, string> = {}): s
   // Bans and mutes have no error code of their own.
   if (code === "forbidden" && message.includes("you are muted")) return t.youAreMuted;
   if (code === "forbidden" && message.includes("banned from")) return t.bannedHere;
+  if (code === "forbidden" && message.includes("recipient's account")) return t.deactivatedPerson;
+  if (code === "forbidden" && message.includes("is deactivated")) return t.deactivatedSelf;
   if (code === "rejected" && message === "location_not_removable") return t.locationNotRemovable;
   return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;
 }

@@ -102,6 +102,11 @@ export function usernameOf(user: string) {
   return profiles.value.get(user)?.username;
 }
 
+/** Uses only the cached profile. */
+export function isDeactivated(user: string): boolean {
+  return profiles.value.get(user)?.deactivated ?? false;
+}
+
 export function distinguishingHandle(user: string): string | undefined {
   return user === APP ? undefined : handles.value.get(user);
 }
@@ -143,6 +148,7 @@ export function ownPresence() {
 }
 
 export function presenceText(user: string): string {
+  if (profile(user)?.deactivated) return t.deactivated;
   const { state = "offline", last_seen_ms } = chat.people.presence(user).value ?? {};
   return state === "offline" && last_seen_ms
     ? t.lastSeen(formatShort(last_seen_ms))

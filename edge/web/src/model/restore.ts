@@ -3,9 +3,12 @@
 
 import type { ClientEvent } from "@hearth/client";
 import { cache, scoped } from "../connection/session.ts";
-import { writeStored } from "../storage/local.ts";
+import { storedSignal, writeStored } from "../storage/local.ts";
 
 export let isReloading = false;
+
+/** Whether the user has yet to dismiss the notice that a restore may have removed messages. */
+export const restoreNotice = () => storedSignal(scoped("restored"), false);
 
 export function apply(event: ClientEvent): void {
   if (event.type === "restored") void reload();
@@ -17,6 +20,7 @@ export function apply(event: ClientEvent): void {
 async function reload(): Promise<void> {
   isReloading = true;
   await cache.discard();
-  for (const key of ["threads", "listed", "era"]) writeStored(scoped(key), undefined);
+  for (const key of ["listed", "era"]) writeStored(scoped(key), undefined);
+  writeStored(scoped("restored"), true);
   location.reload();
 }

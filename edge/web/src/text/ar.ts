@@ -80,6 +80,7 @@ export const ar = {
   joinAs: (name) => `انضم باسم ${name}`,
 
   // The connection
+  connected: "متصل",
   connectedTo: (region) => `متصل عبر ${region}`,
   connecting: "جارٍ الاتصال…",
   catchingUp: "جارٍ التحديث…",
@@ -91,6 +92,7 @@ export const ar = {
     upgraded: "يتوفر إصدار جديد.",
     loadFailed: "تعذّر تحميل جزء من الصفحة.",
   },
+  restored: "استُعيد الخادم من نسخة احتياطية، والرسائل المرسلة بعدها مفقودة.",
   reconnect: "أعد الاتصال",
   waiting: plural("ar", {
     one: "رسالة واحدة تنتظر",
@@ -295,6 +297,7 @@ export const ar = {
   join: "انضمام",
   joined: "أنت عضو",
   writeTo: "مراسلة",
+  privateGroup: "خاصة",
   openToAll: "يمكن لأي شخص هنا العثور عليها والانضمام",
   makeOpen: "فتحها للجميع",
   makeOpenWarning: "سيتمكن أي شخص في مؤسستك من الانضمام وقراءة الرسائل السابقة.",
@@ -332,6 +335,9 @@ export const ar = {
   lastSeen: (time) => `آخر ظهور ${time}`,
   block: "حظر",
   unblock: "إلغاء الحظر",
+  deactivated: "معطّل",
+  deactivatedPerson: "هذا الحساب معطّل ولا يستقبل الرسائل.",
+  deactivatedSelf: "حسابك معطّل، ويمكن للمسؤول إعادة تفعيله.",
   youBlocked: "لقد حظرت هذا الشخص.",
   settings: "الإعدادات",
   displayName: "الاسم الظاهر",
@@ -394,6 +400,7 @@ export const ar = {
   fileKinds: { file: "الكل", image: "الصور", video: "الفيديو", audio: "الصوت" },
   onlyHere: "في هذه المحادثة فقط",
   hits: plural("ar", { one: "نتيجة واحدة", two: "نتيجتان", few: "# نتائج", other: "# نتيجة" }),
+  firstHits: (count) => `النتائج: ${count} على الأقل`,
   noHits: "لا نتائج",
   searchIncomplete: "تعذّر البحث في بعض الرسائل الآن.",
 

@@ -85,6 +85,7 @@ export const de = {
   joinAs: (name) => `Als ${name} beitreten`,
 
   // The connection
+  connected: "Verbunden",
   connectedTo: (region) => `Verbunden mit ${region}`,
   connecting: "Verbinde…",
   catchingUp: "Hole auf…",
@@ -96,6 +97,8 @@ export const de = {
     upgraded: "Eine neue Version ist verfügbar.",
     loadFailed: "Ein Teil der Seite wurde nicht geladen.",
   },
+  restored:
+    "Der Server wurde aus einer Sicherung wiederhergestellt. Später gesendete Nachrichten fehlen.",
   reconnect: "Neu verbinden",
   waiting: plural("de", { one: "# Nachricht wartet", other: "# Nachrichten warten" }),
   storageFailed: "Dieser Browser kann nicht speichern. Lass den Tab offen, bis alles gesendet ist.",
@@ -282,6 +285,7 @@ export const de = {
   join: "Beitreten",
   joined: "Beigetreten",
   writeTo: "Schreiben",
+  privateGroup: "Privat",
   openToAll: "Alle hier können sie finden und beitreten",
   makeOpen: "Für alle öffnen",
   makeOpenWarning:
@@ -320,6 +324,9 @@ export const de = {
   lastSeen: (time) => `Zuletzt gesehen: ${time}`,
   block: "Blockieren",
   unblock: "Freigeben",
+  deactivated: "Deaktiviert",
+  deactivatedPerson: "Dieses Konto ist deaktiviert und kann keine Nachrichten empfangen.",
+  deactivatedSelf: "Dein Konto ist deaktiviert. Ein Admin kann es wieder aktivieren.",
   youBlocked: "Du hast diese Person blockiert.",
   settings: "Einstellungen",
   displayName: "Anzeigename",
@@ -383,6 +390,7 @@ export const de = {
   fileKinds: { file: "Alle", image: "Bilder", video: "Videos", audio: "Audio" },
   onlyHere: "Nur in dieser Unterhaltung",
   hits: plural("de", { other: "# Treffer" }),
+  firstHits: (count) => `Mindestens ${count} Treffer`,
   noHits: "Nichts gefunden",
   searchIncomplete: "Einige Nachrichten waren gerade nicht durchsuchbar.",
 

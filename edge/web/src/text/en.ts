@@ -81,6 +81,7 @@ export const en = {
   joinAs: (name: string) => `Join as ${name}`,
 
   // The connection
+  connected: "Connected",
   connectedTo: (region: string) => `Connected to ${region}`,
   connecting: "Connecting…",
   catchingUp: "Catching up…",
@@ -92,6 +93,7 @@ export const en = {
     upgraded: "A new version is available.",
     loadFailed: "Part of the page failed to load.",
   },
+  restored: "The server was restored from a backup. Messages sent after that backup are gone.",
   reconnect: "Reconnect",
   waiting: plural("en", { one: "# message waits", other: "# messages wait" }),
   storageFailed: "This browser cannot save. Keep the tab open until all is sent.",
@@ -269,6 +271,7 @@ export const en = {
   join: "Join",
   joined: "Joined",
   writeTo: "Message",
+  privateGroup: "Private",
   openToAll: "Anyone here can find and join it",
   makeOpen: "Make open",
   makeOpenWarning:
@@ -307,6 +310,9 @@ export const en = {
   lastSeen: (time: string) => `Last seen ${time}`,
   block: "Block",
   unblock: "Unblock",
+  deactivated: "Deactivated",
+  deactivatedPerson: "This account is deactivated, so it cannot receive messages.",
+  deactivatedSelf: "Your account is deactivated. An administrator can reactivate it.",
   youBlocked: "You have blocked this person.",
   settings: "Settings",
   displayName: "Display name",
@@ -369,6 +375,7 @@ export const en = {
   fileKinds: { file: "All", image: "Pictures", video: "Videos", audio: "Audio" },
   onlyHere: "Only in this conversation",
   hits: plural("en", { one: "# result", other: "# results" }),
+  firstHits: (count: number) => `At least ${count} results`,
   noHits: "Nothing found",
   searchIncomplete: "Some messages could not be searched just now.",
 

@@ -8,12 +8,15 @@ import { inlineText, type Lookups } from "./markdown/plain.ts";
 
 export interface Renderers extends Lookups<ComponentChildren> {
   code(text: string, language: string): ComponentChildren;
+  /** Renders plain text outside code and links. */
+  text(text: string): ComponentChildren;
 }
 
 const DEFAULTS: Renderers = {
   names: [],
   mention: (name) => `@${name}`,
   shortcode: String,
+  text: String,
   code: (text) => <pre dir="ltr">{text}</pre>,
 };
 
@@ -77,7 +80,7 @@ function elements(nodes: Inline[], renderers: Renderers, inLink = false): Compon
     const continues = typeof child === "string" && typeof children.at(-1) === "string";
     children.push(continues ? `${children.pop()}${child}` : child);
   }
-  return children;
+  return children.map((it) => (typeof it === "string" && !inLink ? renderers.text(it) : it));
 }
 
 function element(node: Inline, renderers: Renderers, inLink: boolean): ComponentChildren {

@@ -52,7 +52,7 @@ export function encodeMentions(text: string, names: Names): { body: string; ment
   return { body, mentions: [...users] };
 }
 
-/** Returns the partial `@mention`, or the partial or complete `:shortcode:`, before the caret. */
+/** Returns the partial `@mention` or `#group`, or the `:shortcode:`, that ends at the caret. */
 export function completionAt(text: string, caret: number): string | undefined {
   const before = text.slice(0, caret);
   const line = before.slice(before.lastIndexOf("\n") + 1);
@@ -60,6 +60,8 @@ export function completionAt(text: string, caret: number): string | undefined {
   if (inFence || /(?:^|\s)`[^`]+$/.test(line)) return undefined;
   // Emoticons such as ":p" and ":-D", and ports such as ":80", must not open the list.
   const shortcode = /(?<![^\s(\P{ASCII}]):(?:[a-z\d_+-]{1,62}:|[a-z+][a-z\d_+-]{1,61})$/u;
-  const match = shortcode.exec(line) ?? /@(?:[^\s@]{1,128}(?: [^\s@]{1,32}){0,2})?$/.exec(line);
+  const mention = /@(?:[^\s@]{1,128}(?: [^\s@]{1,32}){0,2})?$/;
+  const group = /(?<!\S)#\p{L}[^\s#@]{0,127}$/u;
+  const match = shortcode.exec(line) ?? group.exec(line) ?? mention.exec(line);
   return match && !isWordPart(line[match.index - 1]) ? match[0] : undefined;
 }

@@ -5,6 +5,7 @@ import { useSignalEffect } from "@preact/signals";
 import { useEffect } from "preact/hooks";
 import { me } from "../connection/session.ts";
 import { isEmbedded, onlyConversation } from "../embed/host.ts";
+import { siteName } from "../identity/config.ts";
 import { inbox } from "../model/chat.ts";
 import { firstPaint, isUnreadable } from "../model/encryption.ts";
 import { announcement } from "../model/notices.ts";
@@ -36,7 +37,8 @@ export function App() {
   useEffect(() => firstPaint.resolve(), []);
   useSignalEffect(() => {
     if (isEmbedded) return;
-    document.title = `${inbox.badge.value ? `(${inbox.badge.value}) ` : ""}Hearth · ${nameOf(me)}`;
+    const count = inbox.badge.value ? `(${inbox.badge.value}) ` : "";
+    document.title = `${count}${siteName()} · ${nameOf(me)}`;
     if (navigator.setAppBadge) inBackground(navigator.setAppBadge(inbox.badge.value));
   });
   const current = route.value;

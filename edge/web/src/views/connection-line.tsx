@@ -1,11 +1,13 @@
 // The connection status line: region, edge and current state. Problems are shown only if they
 // persist.
 
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { account, online, state, suspension, tabs } from "../connection/session.ts";
 import { signInExpired } from "../identity/account.ts";
+import { isSingleRegion } from "../identity/config.ts";
 import { toastOnError } from "../model/notices.ts";
 import { pendingCount } from "../model/outbox.ts";
+import { restoreNotice } from "../model/restore.ts";
 import { serverProblem } from "../model/roles.ts";
 import { reloadReason } from "../model/upgrade.ts";
 import { paths } from "../route.ts";
@@ -22,15 +24,19 @@ export function ConnectionLine() {
   const healthy = region && !degraded;
   const isCalm = healthy && !delayed && !storeFailed && !storageFailed.value;
   const { issuer } = account;
+  const restored = useMemo(restoreNotice, []);
+  const dismissRestored = () => {
+    restored.value = false;
+  };
   return (
     <footer class="connection" data-calm={isCalm}>
       <span class={`dot ${healthy ? "online" : "away"}`} />
       <span role="status">
-        {healthy ? t.connectedTo(isolate(region)) : problemText()}
+        {healthy ? connectedText(region) : problemText()}
         {delayed && ` · ${t.waiting(pendingCount.value)}`}
         {(storeFailed || storageFailed.value) && ` · ${t.storageFailed}`}
       </span>
-      {healthy && edge && <bdi class="wide-only">{new URL(edge).host}</bdi>}
+      {healthy && edge && !isSingleRegion() && <bdi class="wide-only">{new URL(edge).host}</bdi>}
       {signInExpired.value && issuer && (
         <button type="button" class="chip" onClick={() => toastOnError(signInAt(issuer))}>
           {t.signInAgain}
@@ -49,6 +55,14 @@ export function ConnectionLine() {
           </a>
         </p>
       )}
+      {restored.value && (
+        <p class="reload" role="alert">
+          {t.restored}
+          <button type="button" class="chip" onClick={dismissRestored}>
+            {t.dismiss}
+          </button>
+        </p>
+      )}
       {reloadReason.value && (
         <p class="reload" role="alert">
           {t.reloadBecause[reloadReason.value]}
@@ -59,6 +73,10 @@ export function ConnectionLine() {
       )}
     </footer>
   );
+}
+
+function connectedText(region: string): string {
+  return isSingleRegion() ? t.connected : t.connectedTo(isolate(region));
 }
 
 function problemText(): string {

@@ -2,7 +2,13 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { type Account, devLogin, signInNotice } from "../identity/account.ts";
-import { config, type Issuer, refreshConfig } from "../identity/config.ts";
+import {
+  config,
+  type Issuer,
+  isSingleRegion,
+  refreshConfig,
+  siteName,
+} from "../identity/config.ts";
 import type { AccountLink } from "../identity/link.ts";
 import { route } from "../route.ts";
 import { isolate, t } from "../text/language.ts";
@@ -38,7 +44,7 @@ export function SignIn({ error, link: opened, onDone }: Props) {
   return (
     <main class="sign-in">
       <Fireplace />
-      <h1>Hearth</h1>
+      <h1>{siteName()}</h1>
       <p class="lead">{route.value.view === "invite" ? t.signInToJoin : t.tagline}</p>
       <div class="card stack">
         {signInNotice.value && !link && <p role="status">{t.signInNotices[signInNotice.value]}</p>}
@@ -51,7 +57,9 @@ export function SignIn({ error, link: opened, onDone }: Props) {
         {isSecureContext ? forms : <p>{t.needsHttps}</p>}
       </div>
       <footer>
-        {config.value && <span class="hint">{t.edgeIn(isolate(config.value.region))}</span>}
+        {config.value && !isSingleRegion() && (
+          <span class="hint">{t.edgeIn(isolate(config.value.region))}</span>
+        )}
         <LanguageSelect />
       </footer>
       <Toasts />

@@ -64,6 +64,8 @@ export class Conversation {
   readonly muted: Signal<boolean> = signal(false);
   /** True if the user is not a member or the conversation does not exist. */
   readonly unavailable: Signal<boolean> = signal(false);
+  /** While it is unavailable, the details that a user may read before joining, if there are any. */
+  readonly outline: Signal<GroupPayload | undefined> = signal(undefined);
   readonly role: ReadonlySignal<Role> = computed(
     () => this.group.value?.members.find((it) => it.user_id === this.chat.user)?.role ?? "member",
   );
@@ -246,6 +248,7 @@ export class Conversation {
         this.groupRequestId++;
         // A user who rejoins starts at the end, not at their former position.
         this.chat.tasks.run(this.timeline.jump());
+        this.outline.value = undefined;
         this.unavailable.value = true;
     }
   }
@@ -377,11 +380,17 @@ export class Conversation {
   protected async readGroup(): Promise<void> {
     const requestId = ++this.groupRequestId;
     const knownSeq = this.cursor?.seq ?? 0;
+    let outline: GroupPayload | undefined;
     try {
       const group = await this.readMembers();
+      const own = group.members.find(({ user_id }) => user_id === this.chat.user);
+      // Others can read the details of an open group, and a tenant admin those of any group.
+      if (!own) {
+        outline = group;
+        await this.chat.client.conversation(this.id).history({ limit: 1 });
+      }
       if (requestId !== this.groupRequestId) return;
       this.listedGroup.value = group;
-      const own = group.members.find(({ user_id }) => user_id === this.chat.user);
       this.timeline.firstVisibleSeq.value =
         own && group.history_visibility === "joined" ? own.joined_seq : 1;
       this.chat.tasks.run(this.readMuted());
@@ -391,7 +400,9 @@ export class Conversation {
       if (this.unavailable.value || group.head_seq < knownSeq) this.reset();
     } catch (error) {
       if (!(error instanceof HearthError && UNAVAILABLE.includes(error.code))) throw error;
-      if (requestId === this.groupRequestId) this.unavailable.value = true;
+      if (requestId !== this.groupRequestId) return;
+      this.outline.value = outline;
+      this.unavailable.value = true;
     }
   }
 

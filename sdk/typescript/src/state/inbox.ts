@@ -84,8 +84,14 @@ export class Inbox {
   }
 
   /** Returns the conversation's own level, or else the user's default. */
-  notifyLevel({ settings }: Row): Notify {
-    return (!settings.own_notify && this.#chat.people.me.value?.settings.notify) || settings.notify;
+  notifyLevel(row: Row): Notify {
+    return (!row.settings.own_notify && this.defaultLevel(row)) || row.settings.notify;
+  }
+
+  /** Returns the user's default for a conversation. `mentions` does not restrict a direct one. */
+  defaultLevel({ kind }: Row): Notify | undefined {
+    const level = this.#chat.people.me.value?.settings.notify;
+    return kind === "direct" && level === "mentions" ? "all" : level;
   }
 
   isMuted(row: Row): boolean {
@@ -154,6 +160,7 @@ export class Inbox {
       ...old,
       name,
       frozen: group.frozen,
+      join_policy: group.join_policy,
       avatar_media_id: group.avatar_media_id ?? undefined,
       counterpart: other?.user_id ?? old?.counterpart,
     });
@@ -260,6 +267,7 @@ export class Inbox {
         return {
           name: event.payload.name ?? row.name,
           frozen: event.payload.frozen ?? row.frozen,
+          join_policy: event.payload.join_policy ?? row.join_policy,
           avatar_media_id: event.payload.avatar_media_id ?? row.avatar_media_id,
         };
       case "settings":
@@ -331,7 +339,9 @@ export class Inbox {
 
   #badgeOf(row: Row): number {
     if (row.settings.archived) return 0;
-    const count = Math.max(row.mentions, this.notifyLevel(row) === "all" ? row.unread : 0);
+    const threads = this.#chat.threads.unreadIn(row.conversation_id);
+    const personal = row.mentions + sum(threads, ({ unread, mentions }) => unread - mentions);
+    const count = Math.max(personal, this.notifyLevel(row) === "all" ? row.unread : 0);
     return count || Number(row.settings.marked_unread);
   }
 

@@ -49,7 +49,7 @@ pub async fn amend(
             let (client_msg_id, mentions) = (next_id("edit"), None);
             let edit = EditMessage {
                 client_msg_id,
-                body,
+                body: Some(body),
                 mentions,
                 meta: None,
                 ciphertext: None,

@@ -56,6 +56,7 @@ pub(super) fn tenant(
     Some(Tenant {
         id: id.ok()?,
         zone: zone?.id,
+        display_name: raw.display_name.map(|name| name.value),
         durability: raw.durability?.value,
         home,
         providers: provider.into_iter().collect(),
@@ -67,6 +68,7 @@ pub(super) fn tenant(
         edit_window_s: raw.edit_window_s,
         custom_reactions,
         accounts: raw.accounts,
+        notify: raw.notify,
         self_erasure: raw.self_erasure,
         e2ee: raw.e2ee,
         retention_grace_s: raw.retention_grace_s,

@@ -78,7 +78,7 @@ impl LocalWorld {
                 return Ok(vec!["the certificate".to_owned()]);
             }
             Some(Security::Acme(_)) => self.acme_retry.notify_one(),
-            Some(Security::Loopback | Security::Proxy) | None => {}
+            Some(Security::Loopback | Security::Proxy(_)) | None => {}
         }
         Ok(Vec::new())
     }

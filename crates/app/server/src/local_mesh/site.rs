@@ -11,6 +11,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use control_api::out;
 use edge::{Origins, Proxies, ProxyHeader, Tls};
+use ipnet::IpNet;
 use net::{Net as _, OsNet};
 use parking_lot::Mutex;
 use tasks::Tasks;
@@ -37,9 +38,13 @@ pub(super) struct SiteOptions {
     /// the URL names none]
     #[arg(long, value_name = "ADDR", requires = "url")]
     listen: Option<SocketAddr>,
-    /// Serve plain HTTP on loopback to a reverse proxy, and trust its X-Forwarded-For header
+    /// Serve plain HTTP to a reverse proxy, and trust its X-Forwarded-For header
     #[arg(long, requires = "url", conflicts_with_all = ["tls_cert", "tls_key"])]
     behind_proxy: bool,
+    /// Trust the proxies in this network, such as `172.18.0.0/16`, or at this address. May be
+    /// repeated [default: loopback]
+    #[arg(long = "trusted-proxy", value_name = "CIDR", requires = "behind_proxy", value_parser = network)]
+    trusted_proxies: Vec<IpNet>,
     /// Leave port 80 free. By default a server with TLS on port 443 redirects it to the URL
     #[arg(long, requires = "url")]
     no_redirect: bool,
@@ -62,6 +67,11 @@ pub(super) struct SiteOptions {
     /// The contact address of the ACME account
     #[arg(long, value_name = "ADDRESS", requires = "url", conflicts_with_all = ["tls_cert", "behind_proxy"])]
     acme_email: Option<String>,
+}
+
+fn network(text: &str) -> anyhow::Result<IpNet> {
+    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    network.context("expected a network such as 172.18.0.0/16, or an IP address")
 }
 
 /// A URL that consists of a scheme, a host and a port.
@@ -137,7 +147,8 @@ fn all_addresses() -> IpAddr {
 pub(super) enum Security {
     /// They do not leave the machine.
     Loopback,
-    Proxy,
+    /// A proxy in one of these networks terminates TLS.
+    Proxy(Vec<IpNet>),
     Files(CertificateFiles),
     Acme(Authority),
 }
@@ -161,12 +172,12 @@ impl SiteOptions {
         ensure!(listen.port() != 0, "--listen {listen}: choose a port");
         let security = self.security(&url, listen)?;
         let tls = match &security {
-            Security::Loopback | Security::Proxy => None,
+            Security::Loopback | Security::Proxy(_) => None,
             Security::Files(files) => Some(files.read()?),
             Security::Acme(_) => Some(Tls::without_certificate()?),
         };
         ensure!(
-            tls.is_some() || listen.ip().is_loopback(),
+            tls.is_some() || self.behind_proxy || listen.ip().is_loopback(),
             "--listen {listen}: plain HTTP is served only on loopback, such as 127.0.0.1:{}",
             listen.port()
         );
@@ -176,9 +187,23 @@ impl SiteOptions {
         Ok(Some(Site { url, listen, redirect, other_origins, security, tls: Mutex::new(tls) }))
     }
 
+    fn proxy_networks(&self, listen: SocketAddr) -> Vec<IpNet> {
+        if !self.trusted_proxies.is_empty() {
+            return self.trusted_proxies.clone();
+        }
+        if !listen.ip().is_loopback() {
+            out::note(format_args!(
+                "warning: only a proxy on loopback is trusted, so all clients of another one share \
+                 its address and rate limits; name it with --trusted-proxy"
+            ));
+        }
+        let peers = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into(), listen.ip()];
+        peers.into_iter().filter(IpAddr::is_loopback).map(IpNet::from).collect()
+    }
+
     fn security(&self, url: &PublicUrl, listen: SocketAddr) -> anyhow::Result<Security> {
         if self.behind_proxy {
-            return Ok(Security::Proxy);
+            return Ok(Security::Proxy(self.proxy_networks(listen)));
         }
         if !url.is_https {
             let has_acme = self.acme_directory.is_some()
@@ -248,18 +273,12 @@ impl Site {
     }
 
     pub(super) fn has_remote_clients(&self) -> bool {
-        matches!(self.security, Security::Proxy) || !self.listen.ip().is_loopback()
+        matches!(self.security, Security::Proxy(_)) || !self.listen.ip().is_loopback()
     }
 
     pub(super) fn proxies(&self) -> Proxies {
-        if !matches!(self.security, Security::Proxy) {
-            return Proxies::default();
-        }
-        let peers = [IpAddr::from(Ipv4Addr::LOCALHOST), self.listen.ip()];
-        Proxies {
-            networks: peers.map(ipnet::IpNet::from).to_vec(),
-            header: ProxyHeader::ForwardedFor,
-        }
+        let Security::Proxy(networks) = &self.security else { return Proxies::default() };
+        Proxies { networks: networks.clone(), header: ProxyHeader::ForwardedFor }
     }
 
     /// Allows the pages that an edge serves itself, at the URL or at its own address, and those of

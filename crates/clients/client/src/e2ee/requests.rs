@@ -69,7 +69,7 @@ impl Encryption for Device {
         let message = Outgoing {
             client_msg_id: edit.client_msg_id.clone(),
             edit_of: Some(seq),
-            body: edit.body.clone(),
+            body: edit.body.clone().unwrap_or_default(),
             mentions: edit.mentions.clone(),
             meta: edit.meta.as_ref().map(convert),
             ..Outgoing::default()

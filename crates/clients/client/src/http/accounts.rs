@@ -114,7 +114,7 @@ impl Http {
         self.get(&format!("/v1/accounts?cursor={}", encode(cursor.unwrap_or_default()))).await
     }
 
-    /// Replaces the tenant roles of an account.
+    /// Replaces the tenant roles of an account, or deactivates or reactivates it.
     ///
     /// # Errors
     /// See [`HttpError`].

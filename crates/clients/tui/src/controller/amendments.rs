@@ -18,7 +18,7 @@ impl Controller {
                     require_current_epoch: false,
                     client_msg_id: controller.client.new_message_id().to_string(),
                     mentions: Some(controller.model.find_mentions(&body)),
-                    body,
+                    body: Some(body),
                     meta: None,
                 };
                 controller.spawn_request(move |http| async move {

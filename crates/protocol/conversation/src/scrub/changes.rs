@@ -141,7 +141,7 @@ impl Plan<'_> {
                     return trace_of(change);
                 }
                 UserEvent::Configured(it)
-                    if it.settings.with_default(horizon.inbox.notify)
+                    if it.settings.with_default(horizon.inbox.default_level(&it.conversation))
                         != horizon.inbox.settings(&it.conversation) =>
                 {
                     return blank();

@@ -8,6 +8,7 @@ use wire::command::{Ack, Actor, Amendment, Command, Edit, MeshCommand, Refusal, 
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
+use super::draft::check_not_empty;
 use super::reactions::{self, ReactionChange};
 use super::targets::{MessageMeta, Target};
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
@@ -189,6 +190,7 @@ impl Conversation {
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Edit(edit) => {
+                check_not_empty(&edit.draft.body, &sent.message.draft.attachments)?;
                 if edit.draft.mentions.iter().any(UserId::is_everyone) {
                     rights::check(&standing, Action::MentionAll)?;
                 }

@@ -15,6 +15,7 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, User
 
 use super::closed::check_not_reserved;
 use super::directory::EntryNote;
+use super::draft::check_not_empty;
 use super::reactions::Removal;
 use super::settings::check_name;
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
@@ -314,6 +315,7 @@ impl Conversation {
             ));
         }
         check_draft(&draft)?;
+        check_not_empty(&draft.body, &draft.attachments)?;
         let require_current_epoch = super::mls::take_epoch_requirement(&mut draft.body);
         let expected = self.fingerprint_of_retry(&actor.user, &draft, fingerprint);
         let duplicate =

@@ -24,9 +24,6 @@ pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
             return Err(Refusal::new(ErrorCode::UnknownType, message));
         }
     };
-    if body_len == 0 && draft.attachments.is_empty() {
-        return bad("body: empty");
-    }
     if body_len > body_max {
         return too_large(format!("body: more than {body_max} bytes"));
     }
@@ -46,6 +43,16 @@ pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
         return bad("thread: the first seq is 1");
     }
     Attachment::check_all(&draft.attachments).map_err(|(code, message)| Refusal::new(code, message))
+}
+
+/// Rejects a message with neither a body nor attachments.
+pub(super) fn check_not_empty(body: &Body, attachments: &[Attachment]) -> Result<(), Refusal> {
+    let is_empty =
+        body.text() == Some("") || matches!(body, Body::Opaque(it) if it.content.is_empty());
+    if is_empty && attachments.is_empty() {
+        return Err(Refusal::new(ErrorCode::BadRequest, "body: empty"));
+    }
+    Ok(())
 }
 
 /// Checks a part of a streamed reply. Its sender also needs the right to post.

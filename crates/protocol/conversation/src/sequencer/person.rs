@@ -59,6 +59,7 @@ impl Conversation {
             conversations: consent::conversation_hashes(&self.inbox),
             marked_unread: self.inbox.marked_unread().take(MARKS_LISTED).collect(),
             has_signed_in: self.has_signed_in(),
+            channels: consent::channel_hashes(&self.inbox),
         };
         PersonView { profile: self.person.profile().clone(), private: is_own.then(private) }
     }
@@ -236,7 +237,8 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::NotAMember, message));
         }
         let before = self.inbox.settings(&conversation);
-        let settings = change.apply_to(before).with_default(self.inbox.notify);
+        let settings =
+            change.apply_to(before).with_default(self.inbox.default_level(&conversation));
         if settings == before {
             return Ok(Decision::AlreadyApplied(Outcome::Configured(conversation)));
         }

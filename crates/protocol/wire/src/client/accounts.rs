@@ -83,6 +83,18 @@ pub struct RefreshRequest {
     pub tenant: Option<String>,
 }
 
+/// Body of `POST /v1/invitations/check`.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CheckInvitation {
+    /// An invitation code or the setup code.
+    pub code: String,
+    /// Required if several tenants have accounts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
+}
+
 /// Body of `POST /v1/password-resets`.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -178,6 +190,9 @@ pub struct AccountEntry {
     pub username: String,
     /// The tenant roles.
     pub roles: Vec<String>,
+    /// True if a tenant admin has deactivated the account.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deactivated: bool,
 }
 
 /// Response to `GET /v1/accounts`.
@@ -196,7 +211,11 @@ pub struct AccountsResponse {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PatchAccount {
     /// All roles of the account: any of `tenant_admin`, `moderator` and `compliance`.
-    pub roles: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roles: Option<Vec<String>>,
+    /// `true` signs the user out and keeps them from signing in. Their messages stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deactivated: Option<bool>,
 }
 
 /// A reset code or a setup code, for one use.

@@ -19,6 +19,9 @@ pub struct ConfigResponse {
     /// The tenants whose users can sign in with a password. Absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accounts: Vec<String>,
+    /// The `display_name` of the only tenant with accounts. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team_name: Option<String>,
     /// The identity providers at which users can sign in.
     #[serde(default)]
     pub issuers: Vec<IssuerEntry>,

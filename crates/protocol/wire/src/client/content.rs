@@ -225,6 +225,17 @@ impl MessageContent {
     /// # Errors
     /// Returns `bad_request` or `too_large` with a human-readable message.
     pub fn into_draft(self, client_msg_id: ClientMsgId) -> Result<Draft, (ErrorCode, String)> {
+        if self.body.is_empty() && self.attachments.is_empty() && self.ciphertext.is_none() {
+            return Err((ErrorCode::BadRequest, "body is empty".into()));
+        }
+        self.into_any_draft(client_msg_id)
+    }
+
+    /// Also accepts an empty draft. Only the home knows whether an edited message has attachments.
+    pub(super) fn into_any_draft(
+        self,
+        client_msg_id: ClientMsgId,
+    ) -> Result<Draft, (ErrorCode, String)> {
         let Self {
             body,
             reply_to,
@@ -246,8 +257,6 @@ impl MessageContent {
             if ciphertext.len() > limits::CIPHERTEXT_BYTES {
                 return too_large(format!("ciphertext exceeds {} bytes", limits::CIPHERTEXT_BYTES));
             }
-        } else if body.is_empty() && attachments.is_empty() {
-            return Err((ErrorCode::BadRequest, "body is empty".into()));
         }
         if body.len() > limits::BODY_BYTES {
             return too_large(format!("body exceeds {} bytes", limits::BODY_BYTES));

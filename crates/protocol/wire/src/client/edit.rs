@@ -18,10 +18,11 @@ pub struct EditMessage {
     /// The caller's idempotency key for the edit.
     #[cfg_attr(feature = "schema", schemars(with = "crate::ClientMsgId"))]
     pub client_msg_id: String,
-    /// The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::BODY_BYTES)))]
-    pub body: String,
+    /// The new text, up to 16384 bytes of UTF-8. It may be empty if the message has attachments.
+    /// Required unless there is a `ciphertext`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "String", length(max = limits::BODY_BYTES)))]
+    pub body: Option<String>,
     /// The new list of mentioned users. If omitted, the list is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<crate::UserId>>"))]
@@ -50,8 +51,11 @@ impl EditMessage {
         let id = ClientMsgId::new(self.client_msg_id);
         let id = id.map_err(|error| (ErrorCode::BadRequest, error.to_string()))?;
         let Self { body, ciphertext, require_current_epoch, .. } = self;
-        let content =
-            MessageContent { ciphertext, require_current_epoch, ..MessageContent::text(body) };
+        if body.is_none() && ciphertext.is_none() {
+            return Err((ErrorCode::BadRequest, "body is missing".into()));
+        }
+        let text = MessageContent::text(body.unwrap_or_default());
+        let content = MessageContent { ciphertext, require_current_epoch, ..text };
         into_edit(id, content, self.mentions, self.meta)
     }
 }
@@ -66,5 +70,5 @@ pub(super) fn into_edit(
     let (keeps_mentions, keeps_meta) = (mentions.is_none(), meta.is_none());
     let (mentions, meta) = (mentions.unwrap_or_default(), meta.filter(|it| it.text() != "null"));
     let content = MessageContent { mentions, meta, ..content };
-    Ok(Edit { draft: content.into_draft(client_msg_id)?, keeps_mentions, keeps_meta })
+    Ok(Edit { draft: content.into_any_draft(client_msg_id)?, keeps_mentions, keeps_meta })
 }

@@ -37,6 +37,9 @@ pub struct UserPayload {
     /// True if the user is a bot or an incoming webhook.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bot: bool,
+    /// True if a tenant admin has deactivated the user's account.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deactivated: bool,
 }
 
 /// The caller's own profile and private settings. Also the payload of `user.updated` for the user's
@@ -249,6 +252,7 @@ impl UserPayload {
             status_text: non_empty(&profile.status_text),
             meta: non_empty(&profile.meta).and_then(Meta::new),
             bot: user.is_program(),
+            deactivated: false,
         }
     }
 }
@@ -265,6 +269,7 @@ impl MePayload {
             status_text,
             meta,
             bot,
+            deactivated: _,
         } = UserPayload::new(user, profile);
         let UserSettings {
             read_receipts,

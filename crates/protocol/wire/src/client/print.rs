@@ -123,5 +123,6 @@ fn edit_payload(seq: u64, edit: &Edit) -> EditPayload {
         MessageContent::from_draft(&edit.draft);
     let mentions = (!edit.keeps_mentions).then_some(mentions);
     let meta = (!edit.keeps_meta).then(|| meta.unwrap_or_else(Meta::null));
+    let body = ciphertext.is_none().then_some(body);
     EditPayload { seq, body, mentions, meta, ciphertext, require_current_epoch }
 }

@@ -280,10 +280,11 @@ pub struct EditPayload {
     /// The `seq` of the message.
     #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub seq: u64,
-    /// The new text, 1 to 16384 bytes of UTF-8. Required unless there is a `ciphertext`.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::BODY_BYTES)))]
-    pub body: String,
+    /// The new text, up to 16384 bytes of UTF-8. It may be empty if the message has attachments.
+    /// Required unless there is a `ciphertext`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "String", length(max = limits::BODY_BYTES)))]
+    pub body: Option<String>,
     /// The new list of mentioned users. If omitted, the list is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<Vec<crate::UserId>>"))]
@@ -390,14 +391,14 @@ impl RawEnvelope<'_> {
             "message.edit" => {
                 let EditPayload { seq, body, mentions, meta, ciphertext, require_current_epoch } =
                     self.payload()?;
-                if body.is_empty() && ciphertext.is_none() {
+                if body.is_none() && ciphertext.is_none() {
                     // Reports a missing `body` in the same way as for a send.
                     self.payload::<MessageContent>()?;
                 }
                 let content = MessageContent {
                     ciphertext,
                     require_current_epoch,
-                    ..MessageContent::text(body)
+                    ..MessageContent::text(body.unwrap_or_default())
                 };
                 let edit = into_edit(self.client_msg_id()?, content, mentions, meta)?;
                 self.amend(seq, Amendment::Edit(edit))

@@ -147,10 +147,10 @@ pub struct InboxPreview {
     #[serde(default)]
     pub avatar: Option<SmolStr>,
     /// Number of unread replies in followed threads. Only [`Query::Badges`](super::Query::Badges)
-    /// counts them.
+    /// counts them, and it leaves them out of `mentions`.
     #[serde(default)]
     pub replies: u32,
-    /// The settings that [belong to the application](Setting::belongs_to_app).
+    /// The settings that [belong to the application](Setting::belongs_to_app), and the join policy.
     #[serde(default)]
     pub app_settings: Vec<Setting>,
 }
@@ -244,6 +244,9 @@ pub struct PrivateData {
     /// Whether the user's first sign-in is complete.
     #[serde(default)]
     pub has_signed_in: bool,
+    /// Like `conversations`, for channels. Only a post counts as consent.
+    #[serde(default)]
+    pub channels: Vec<u64>,
 }
 
 /// The successful result of a command or query.

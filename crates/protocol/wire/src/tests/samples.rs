@@ -297,6 +297,7 @@ pub(super) fn person() -> PersonView {
         conversations: vec![7],
         marked_unread: Vec::new(),
         has_signed_in: false,
+        channels: vec![9],
     };
     PersonView { profile, private: Some(private) }
 }

@@ -59,7 +59,9 @@ impl Replay<'_> {
                     tracing::warn!(%tenant, %error, "a restored tenant waits for an expiry; check that all regions run");
                 })
             }
-            Decision::Suspension { user, until_ms } => self.suspend(&user, ts_ms, until_ms).await,
+            Decision::Suspension { user, until_ms, deactivated } => {
+                self.suspend(&user, ts_ms, until_ms, deactivated).await
+            }
             Decision::Reinstatement { user } => match self.suspension_of(&user).await? {
                 Some(it) if it.ts_ms <= ts_ms => self.suspensions().lift(&it.user_id).await,
                 Some(_) | None => Ok(()),
@@ -121,6 +123,7 @@ impl Replay<'_> {
         user: &Person,
         ts_ms: u64,
         until_ms: Option<u64>,
+        deactivated: bool,
     ) -> Result<(), Refusal> {
         let user_id = match self.suspension_of(user).await? {
             Some(known) if known.ts_ms >= ts_ms => return Ok(()),
@@ -130,7 +133,12 @@ impl Replay<'_> {
         };
         let user_id = user_id.unwrap_or_else(|| Suspension::placeholder(&user.subject));
         let (reason, by) = (SUSPENSION_REASON.to_owned(), UserId::erased());
-        self.suspensions().suspend(&Suspension { user_id, reason, by, ts_ms, until_ms }).await
+        let suspension = if deactivated {
+            Suspension::deactivation(user_id, by, ts_ms)
+        } else {
+            Suspension { user_id, reason, by, ts_ms, until_ms, deactivated }
+        };
+        self.suspensions().suspend(&suspension).await
     }
 
     async fn suspension_of(&self, user: &Person) -> Result<Option<Suspension>, Refusal> {

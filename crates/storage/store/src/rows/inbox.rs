@@ -12,7 +12,7 @@ use conversation::projection::{
 use conversation::sequencer::LoadedConversation;
 use conversation::visibility::{Sight, Viewer, sight};
 use futures_util::future::try_join;
-use wire::change::{HistoryVisibility, Recorded, Setting};
+use wire::change::{HistoryVisibility, JoinPolicy, Recorded, Setting};
 use wire::command::{InboxPreview, LastMessage};
 use wire::{ConversationId, UserId};
 
@@ -50,6 +50,7 @@ async fn line_rows(
         Setting::ExternalId { text: "".into(), nonce: 0 },
         Setting::Meta("".into()),
         Setting::Frozen(false),
+        Setting::JoinPolicy(JoinPolicy::Invite),
     ];
     let key = |setting: Setting| (Kind::Setting, ClusteringKey::Number(setting.kind().into()));
     let mut keys = Vec::from(settings.map(key));
@@ -121,7 +122,10 @@ pub(super) async fn line(
         is_closed: loaded.closed.is_some(),
         created_name: loaded.facts.as_ref().and_then(|facts| facts.name.clone()),
         avatar: loaded.avatar().cloned(),
-        app_settings: settings.filter(|it| it.belongs_to_app()).cloned().collect(),
+        app_settings: settings
+            .filter(|it| it.belongs_to_app() || it.concerns_joining())
+            .cloned()
+            .collect(),
         first_seq: visibility.unwrap_or_default().first_seq(joined_seq).max(loaded.first_seq()),
         preview_ver: last.as_ref().map_or(0, |row| row.ver),
         last: last.map(|row| row.message).filter(|last| last.seq == head_seq),

@@ -63,6 +63,10 @@ export const de = {
     `${name} wird überall abgemeldet und kann Entwürfe und verschlüsselte Nachrichten verlieren.`,
   suspend: "Sperren",
   suspended: "Gesperrt",
+  deactivate: "Deaktivieren",
+  deactivateWarning: (name) =>
+    `${name} wird abgemeldet und kann sich weder anmelden noch Direktnachrichten empfangen. Die Nachrichten bleiben. Das lässt sich rückgängig machen.`,
+  reactivate: "Wieder aktivieren",
   suspendHint: (name) =>
     `${name} kann bis zum Ende der Sperre weder lesen noch schreiben. Die Nachrichten bleiben.`,
 

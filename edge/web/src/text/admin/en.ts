@@ -62,6 +62,10 @@ export const en = {
     `${name} will be signed out everywhere, and may lose drafts and encrypted messages.`,
   suspend: "Suspend",
   suspended: "Suspended",
+  deactivate: "Deactivate",
+  deactivateWarning: (name: string) =>
+    `${name} is signed out and can neither sign in nor receive direct messages. Their messages stay. You can undo this.`,
+  reactivate: "Reactivate",
   suspendHint: (name: string) =>
     `${name} cannot read or write until the suspension ends. Their messages stay.`,
 

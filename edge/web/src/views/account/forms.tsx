@@ -1,10 +1,10 @@
 // The forms of built-in accounts: sign-in, the three kinds of link, and a change of password.
 
-import type { Accounts } from "@hearth/client/accounts";
-import { useLayoutEffect } from "preact/hooks";
+import { Accounts } from "@hearth/client/accounts";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { account, http } from "../../connection/session.ts";
 import { type Account, lastAccount, signInNotice } from "../../identity/account.ts";
-import { config } from "../../identity/config.ts";
+import { config, edgeUrls } from "../../identity/config.ts";
 import { type AccountLink, forgetLink } from "../../identity/link.ts";
 import { logIn } from "../../identity/password.ts";
 import { t } from "../../text/language.ts";
@@ -54,6 +54,13 @@ export function LinkForm({
   useLayoutEffect(focusFirstField, []);
   const { kind, code, tenant = config.value?.accounts?.[0] } = link;
   const isReset = kind === "reset";
+  const badLink = kind === "setup" ? t.account.badSetupLink : t.account.badLink;
+  const [isRefused, setRefused] = useState(false);
+  useEffect(() => {
+    if (isReset) return;
+    const checked = new Accounts({ edges: edgeUrls(), tenant }).checkInvitation(code);
+    checked.catch((error) => setRefused(error.code === "forbidden"));
+  }, []);
   const submit = async ({ name = "", username = "", password = "" }: Record<string, string>) => {
     const credentials = { username: username.trim(), password };
     let isSpent = false;
@@ -65,8 +72,7 @@ export function LinkForm({
       forgetLink();
     };
     await logIn({ tenant, ...credentials }, spend).then(onDone, (error) => {
-      if (!isSpent)
-        throw accountError(error, kind === "setup" ? t.account.badSetupLink : t.account.badLink);
+      if (!isSpent) throw accountError(error, badLink);
       signInNotice.value = isReset ? "reset" : "created";
       onSpent();
     });
@@ -74,12 +80,20 @@ export function LinkForm({
   return (
     <>
       <h2>{t.account.titles[kind]}</h2>
-      <p class="hint">{t.account.leads[kind]}</p>
-      <Form action={isReset ? t.account.setPassword : t.account.create} onSubmit={submit}>
-        {!isReset && <Field label={t.yourName} name="name" autocomplete="name" />}
-        <UsernameField initial={link.username} />
-        <PasswordField label={isReset ? t.account.newPassword : t.account.password} isNew />
-      </Form>
+      {isRefused ? (
+        <p class="error" role="alert">
+          {badLink}
+        </p>
+      ) : (
+        <>
+          <p class="hint">{t.account.leads[kind]}</p>
+          <Form action={isReset ? t.account.setPassword : t.account.create} onSubmit={submit}>
+            {!isReset && <Field label={t.yourName} name="name" autocomplete="name" />}
+            <UsernameField initial={link.username} />
+            <PasswordField label={isReset ? t.account.newPassword : t.account.password} isNew />
+          </Form>
+        </>
+      )}
       <p class="hint">
         <a href="/" onClick={forgetLink}>
           {lastAccount() ? t.back : t.account.signInInstead}

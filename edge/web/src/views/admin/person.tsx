@@ -1,6 +1,6 @@
 // The dialog in which an admin manages one person.
 
-import type { Suspension } from "@hearth/client";
+import type { AccountEntry, Suspension } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http, me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
@@ -20,7 +20,7 @@ interface Props {
   user: string;
   name: string;
   /** Absent for a user of an identity provider. */
-  account?: { username: string; roles: string[] };
+  account?: AccountEntry;
   suspension?: Suspension;
   onChange(): unknown;
 }
@@ -101,6 +101,10 @@ function actionsOn(props: Props): Action[] {
     );
   const reinstate = () =>
     http.delete("/v1/moderation/suspensions/{user}", { path }).then(onChange).then(close);
+  const setDeactivated = (deactivated: boolean) =>
+    http.patch("/v1/accounts/{user}", { path, body: { deactivated } }).then(onChange).then(close);
+  const deactivate = () =>
+    confirm(ta.deactivate, ta.deactivateWarning(name), () => setDeactivated(true));
   const all: (Action | false | undefined)[] = [
     account && { icon: "lock", label: ta.resetPassword, run: () => toastOnError(reset()) },
     { icon: "leave", label: ta.signOutEverywhere, run: signOut },
@@ -109,9 +113,13 @@ function actionsOn(props: Props): Action[] {
       label: ta.exportData,
       run: () => showArchive(props.name, { user_id: user }),
     },
+    account?.deactivated
+      ? { icon: "check", label: ta.reactivate, run: () => toastOnError(setDeactivated(false)) }
+      : account && user !== me && { icon: "minus", label: ta.deactivate, run: deactivate },
     suspension && { icon: "check", label: ta.reinstate, run: () => toastOnError(reinstate()) },
     hasFeature("moderation") &&
       !suspension &&
+      !account?.deactivated &&
       user !== me && { icon: "block", label: ta.suspend, run: () => show(<Suspend {...props} />) },
     hasFeature("compliance") &&
       user !== me && {

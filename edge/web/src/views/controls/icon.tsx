@@ -27,6 +27,7 @@ const PATHS = {
   folder: "M3 5h6l2 3h10v11H3z",
   forward: "m15 5 5 5-5 5M20 10h-9c-5 0-7 3-7 9",
   group: "M9 5a3 3 0 1 0 0 6 3 3 0 0 0 0-6M3 20c0-7 12-7 12 0M16 5a3 3 0 0 1 0 6M18 15c2 1 3 2 3 5",
+  hidden: "M3 9c4 7 14 7 18 0M6 12.5l-2 3M12 14.5V18M18 12.5l2 3",
   info: `${RING}M12 11v5M12 8v.01`,
   keyboard: "M3 6h18v12H3zM7 10h.01M12 10h.01M17 10h.01M8 14h8",
   leave: "M10 4H5v16h5M10 12h10m-4-4 4 4-4 4",

@@ -1,16 +1,18 @@
-// Completes `@mentions` and `:shortcodes:` in the composer.
+// Completes `@mentions`, `#groups` and `:shortcodes:` in the composer.
 
 import type { RefObject } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { addRecent, allEmoji, emojiNamed, emojiPreferences } from "../../model/emoji.ts";
 import { isEncrypted } from "../../model/encryption.ts";
+import { groupsByName } from "../../model/groups.ts";
 import { NAMED_USERS_MAX } from "../../model/mentions.ts";
-import { ERASED, matches, profile, search } from "../../model/people.ts";
+import { ERASED, isDeactivated, matches, profile, search } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { searchEmoji, withTone } from "../../text/emoji.ts";
 import { t } from "../../text/language.ts";
 import { completionAt, EVERYONE } from "../../text/mentions.ts";
+import { foldName } from "../../text/names.ts";
 import { Icon } from "../controls/icon.tsx";
 import { useSuggestions } from "../controls/suggestions.tsx";
 import type { PaneState } from "./pane.tsx";
@@ -26,8 +28,12 @@ export function useCompletion(pane: PaneState, field: RefObject<HTMLTextAreaElem
   const insert = (text: string, replaced = 0) => {
     const area = field.current;
     if (!area) return;
-    area.setRangeText(text, area.selectionStart - replaced, area.selectionEnd, "end");
     area.focus();
+    area.setSelectionRange(area.selectionStart - replaced, area.selectionEnd);
+    // Only this command keeps the browser's undo history. It does nothing behind a modal dialog.
+    const isTyped =
+      document.activeElement === area && document.execCommand("insertText", false, text);
+    if (!isTyped) area.setRangeText(text, area.selectionStart, area.selectionEnd, "end");
     pane.draft.type(area.value);
     end();
   };
@@ -46,15 +52,27 @@ export function useCompletion(pane: PaneState, field: RefObject<HTMLTextAreaElem
   };
 
   const users = useMatchingUsers(pane, typed[0] === "@" ? typed.slice(1) : undefined);
-  const isEmoji = typed[0] === ":";
-  const suggestions = useSuggestions(
-    (isEmoji ? matchingShortcodes(typed.slice(1)) : users).slice(0, SUGGESTIONS_MAX),
-    (choice) =>
-      isEmoji
-        ? insertEmoji(choice, typed.length, " ")
-        : insert(`@${pane.draft.nameFor(choice)} `, typed.length),
-    isEmoji ? { label: t.emoji, row: emojiRow } : { label: t.people, row: everyoneRow },
-  );
+  const query = typed.slice(1);
+  const emoji = typed[0] === ":" && {
+    choices: matchingShortcodes(query),
+    pick: (shortcode: string) => insertEmoji(shortcode, typed.length, " "),
+    label: t.emoji,
+    row: emojiRow,
+  };
+  const groups = typed[0] === "#" && {
+    choices: matchingGroups(query),
+    pick: (name: string) => insert(`#${name} `, typed.length),
+    label: t.sections.groups,
+    row: (name: string) => <bdi class="clip">#{name}</bdi>,
+  };
+  const people = {
+    choices: users,
+    pick: (user: string) => insert(`@${pane.draft.nameFor(user)} `, typed.length),
+    label: t.people,
+    row: everyoneRow,
+  };
+  const source = emoji || groups || people;
+  const suggestions = useSuggestions(source.choices.slice(0, SUGGESTIONS_MAX), source.pick, source);
   return { ...suggestions, insert, onInput, end };
 }
 
@@ -84,10 +102,17 @@ function useMatchingUsers(pane: PaneState, query: string | undefined): string[] 
   if (query === undefined || pane.draft.extendsName(query)) return [];
   const people = all.filter((user) => user !== EVERYONE);
   for (const user of people.slice(0, NAMED_USERS_MAX)) profile(user);
-  const found = people.filter((user) => matches(user, query));
+  const found = people.filter((user) => matches(user, query) && !isDeactivated(user));
   if (!all.includes(EVERYONE) || !"all".startsWith(query)) return found;
   // `@all` comes first only when it is spelled out, so that nobody picks it by accident.
   return query === "all" ? [EVERYONE, ...found] : [...found, EVERYONE];
+}
+
+/** A complete name is not offered, so that Enter sends a message that ends with it. */
+function matchingGroups(query: string): string[] {
+  const names = [...groupsByName().keys()].reverse();
+  const found = names.filter((name) => foldName(name).startsWith(foldName(query)));
+  return found.includes(query) ? [] : found;
 }
 
 function matchingShortcodes(query: string): string[] {

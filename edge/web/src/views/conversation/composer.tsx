@@ -46,6 +46,8 @@ export function Composer({ pane }: { pane: PaneState }) {
     event.preventDefault();
   };
 
+  // The field can take the focus only after the picker has closed.
+  const insertPicked = (emoji: string) => requestAnimationFrame(() => completion.insert(emoji));
   const label = timeline.thread ? t.replyInThread : t.writeMessage;
   return (
     <div class="composer">
@@ -77,7 +79,7 @@ export function Composer({ pane }: { pane: PaneState }) {
         <IconButton
           icon="smile"
           label={t.emoji}
-          onClick={({ currentTarget }) => pickEmoji(currentTarget, completion.insert, false)}
+          onClick={({ currentTarget }) => pickEmoji(currentTarget, insertPicked, false)}
         />
         <IconButton
           icon={editing ? "check" : "send"}

@@ -12,7 +12,7 @@ import { isEncrypted } from "../../model/encryption.ts";
 import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { errorText, toastOnError } from "../../model/notices.ts";
 import { failures } from "../../model/outbox.ts";
-import { ERASED, nameOf } from "../../model/people.ts";
+import { ERASED, nameOf, profile } from "../../model/people.ts";
 import { allowNotifications, shouldOffer } from "../../model/push.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { route } from "../../route.ts";
@@ -104,7 +104,9 @@ function Messages({ pane }: { pane: PaneState }) {
 /** Returns the reason why the user cannot post, if there is one. */
 function restrictionOf({ id, frozen, muted, mayPost }: Conversation): string | undefined {
   if (suspension.value) return t.suspended(isolate(suspension.value));
-  if (inbox.row(id)?.counterpart === ERASED) return t.signInNotices.erased;
+  const other = inbox.row(id)?.counterpart;
+  if (other === ERASED) return t.signInNotices.erased;
+  if (other && profile(other)?.deactivated) return t.deactivatedPerson;
   if (frozen.value) return t.frozen;
   if (muted.value) return t.youAreMuted;
   return mayPost.value ? undefined : t.adminsOnly;

@@ -1,22 +1,24 @@
 // The view of one conversation: its header and pane, with a thread or the details beside them.
 
+import type { GroupPayload } from "@hearth/client";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
-import { me, online } from "../../connection/session.ts";
+import { http, me, online } from "../../connection/session.ts";
 import { onlyConversation } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { inbox, threads } from "../../model/chat.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import { autoFocus } from "../../model/focus.ts";
-import { titleOf } from "../../model/inbox.ts";
+import { isPrivate, titleOf } from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { ERASED, presenceText, profile, watch } from "../../model/people.ts";
+import { ERASED, hasDirectory, presenceText, profile, watch } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
-import { ConversationAvatar } from "../controls/avatar.tsx";
+import { ConversationAvatar, GroupAvatar } from "../controls/avatar.tsx";
 import { close, Dialog, show } from "../controls/dialog.tsx";
+import { Form } from "../controls/form.tsx";
 import { Icon, IconButton } from "../controls/icon.tsx";
 import { onDemand } from "../controls/on-demand.tsx";
 import { historyActions, showSearch } from "../dialogs/lazy.tsx";
@@ -47,7 +49,7 @@ export function ConversationView({
     navigate(paths.conversation(id), { replace: true });
     toastOnError(conversation.reveal(message, { replace: true }));
   }, [message]);
-  if (conversation.unavailable.value) return <Unavailable reason={t.errors.not_a_member} />;
+  if (conversation.unavailable.value) return <Outside group={conversation.outline.value} />;
   return (
     <>
       <section class="pane conversation">
@@ -61,6 +63,26 @@ export function ConversationView({
         </Panel>
       )}
     </>
+  );
+}
+
+/** The page of a conversation of which the user is not a member. */
+function Outside({ group }: { group?: GroupPayload }) {
+  if (group?.join_policy !== "open" || !hasDirectory.value)
+    return <Unavailable reason={t.errors.not_a_member} />;
+  const path = { id: group.conversation_id };
+  const join = async () => inbox.addGroup(await http.post("/v1/groups/{id}/join", { path }));
+  return (
+    <div class="empty">
+      <GroupAvatar kind={group.kind} name={group.name} />
+      <h2 dir="auto">{group.name}</h2>
+      <p class="lead" dir="auto">
+        {group.topic}
+      </p>
+      <p class="hint">{t.memberCount(group.member_count)}</p>
+      <Form action={t.join} onSubmit={join} />
+      {!onlyConversation.value && <a href={paths.home}>{t.back}</a>}
+    </div>
   );
 }
 
@@ -84,9 +106,13 @@ function Header({ conversation, details }: { conversation: Conversation; details
     () => watch(other ? [other] : participants(conversation)),
     [other, group?.member_count, !conversation.timeline.window.value],
   );
+  const facts = [
+    row && isPrivate(row) && t.privateGroup,
+    group && t.memberCount(group.member_count),
+  ];
   const [summary, description] = other
     ? [presenceText(other), profile(other)?.status_text]
-    : [group && t.memberCount(group.member_count), group?.topic];
+    : [facts.filter(Boolean).join(" · "), group?.topic];
   return (
     <header>
       {!onlyConversation.value && (

@@ -4,7 +4,7 @@
 import type { ChangeSettings, GroupPayload, PatchConversationSettings } from "@hearth/client";
 import { http } from "../../connection/session.ts";
 import { isEmbedded } from "../../embed/host.ts";
-import { hasFeature } from "../../identity/config.ts";
+import { hasFeature, isSingleRegion } from "../../identity/config.ts";
 import { chat, inbox } from "../../model/chat.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { isEncrypted } from "../../model/encryption.ts";
@@ -53,7 +53,7 @@ export function Details({ conversation }: { conversation: Conversation }) {
       {group.kind !== "direct" && <Members conversation={conversation} group={group} />}
       <OwnSettings row={row} />
       {conversation.canModerate.value && <Rules group={group} />}
-      {!isEmbedded && <Placement group={group} />}
+      {!isEmbedded && !isSingleRegion() && <Placement group={group} />}
       {other
         ? hasFeature("blocks") && <Block user={other} />
         : may("leave") && !group.frozen && <Leave group={group} />}
@@ -61,7 +61,8 @@ export function Details({ conversation }: { conversation: Conversation }) {
   );
 }
 
-function OwnSettings({ row: { conversation_id, settings } }: { row: InboxRow }) {
+function OwnSettings({ row }: { row: InboxRow }) {
+  const { conversation_id, settings } = row;
   const set = (change: PatchConversationSettings) =>
     toastOnError(inbox.configure(conversation_id, change));
   const until = settings.muted_until_ms ?? 0;
@@ -79,7 +80,7 @@ function OwnSettings({ row: { conversation_id, settings } }: { row: InboxRow }) 
       <Select
         label={t.notifyOf}
         options={{
-          default: t.defaultLevel(t.notify[chat.people.me.value?.settings.notify ?? "all"]),
+          default: t.defaultLevel(t.notify[inbox.defaultLevel(row) ?? "all"]),
           ...t.notify,
         }}
         value={settings.own_notify ? settings.notify : "default"}

@@ -4,7 +4,7 @@ import type { Durability, Failure, GroupPayload } from "@hearth/client";
 import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { isEmbedded } from "../../embed/host.ts";
-import { config, hasFeature } from "../../identity/config.ts";
+import { config, hasFeature, isSingleRegion } from "../../identity/config.ts";
 import { inbox } from "../../model/chat.ts";
 import { bindDirect, isEncrypted } from "../../model/encryption.ts";
 import { toastOnError } from "../../model/notices.ts";
@@ -99,7 +99,7 @@ function NewGroup({ kind, encryption, open }: GroupProps) {
       <Field label={t.name} name="name" required />
       {mayOpen && <Switch label={t.openToAll} on={isOpen} onChange={setOpen} />}
       {people.picker}
-      <details>
+      <details hidden={isSingleRegion()}>
         <summary>{t.whereItLives}</summary>
         <Select label={t.homeRegion} name="home" options={{ "": t.automatic, ...regions }} />
         <Select label={t.messages} name="durability" options={{ "": t.automatic, ...t.saved }} />

@@ -41,11 +41,17 @@ export function Search() {
   );
 }
 
+/** The total is unknown while there are further pages. */
+function countText(count: number, hasMore: boolean): string {
+  if (count === 0) return t.noHits;
+  return hasMore ? t.firstHits(count) : t.hits(count);
+}
+
 function LocalSearch({ source }: { source: ComponentChildren }) {
   const [onlyHere, setOnlyHere] = useState(false);
   const here = onlyHere ? openId() : undefined;
   const { hits, error, more, isStale } = useLocalHits(localQuery.value.trim(), here);
-  const count = hits && (hits.length > 0 ? t.hits(hits.length) : t.noHits);
+  const count = hits && countText(hits.length, Boolean(more));
   return (
     <search class="stack" onKeyDown={onNavigationKey}>
       <QueryField query={localQuery} />
@@ -114,7 +120,7 @@ function ServerSearch({ source }: { source: ComponentChildren }) {
     useHits(second),
   );
   const problem = unresolved && (unresolved.candidates.length > 0 ? t.chooseSuggestion : t.noHits);
-  const count = results && (results.hits.length > 0 ? t.hits(results.hits.length) : t.noHits);
+  const count = results && countText(results.hits.length, Boolean(more));
   return (
     <search class="stack" onKeyDown={onNavigationKey}>
       <QueryField query={query} onKeyDown={suggestions.onKey} {...suggestions.aria} />

@@ -148,7 +148,8 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
           onChange={(push_preview) => set({ push_preview })}
         />
       )}
-      {hasFeature("push") && (
+      {/* A built-in account has no address. */}
+      {hasFeature("push") && !account.username && (
         <Switch
           label={t.emailDigest}
           on={settings.email_digest}

@@ -3,7 +3,7 @@ import { me } from "../../connection/session.ts";
 import { chat, inbox } from "../../model/chat.ts";
 import { isStalled, savedText } from "../../model/draft.ts";
 import { isEncrypted } from "../../model/encryption.ts";
-import { type Row, titleOf } from "../../model/inbox.ts";
+import { isPrivate, type Row, titleOf } from "../../model/inbox.ts";
 import { excerpt, privateMentions } from "../../model/mentions.ts";
 import { failures } from "../../model/outbox.ts";
 import { APP, distinguishingHandle, isBlocked, nameOf } from "../../model/people.ts";
@@ -32,6 +32,7 @@ export function InboxRow({ row }: { row: Row }) {
           <span class="line">
             <bdi class="clip name">{titleOf(row)}</bdi>
             {isEncrypted(id) && <Icon name="lock" label={t.e2ee.encrypted} />}
+            {isPrivate(row) && !isEncrypted(id) && <Icon name="hidden" label={t.privateGroup} />}
             {row.settings.pinned && <Icon name="pin" label={t.pinned} />}
             {inbox.isMuted(row) && <Icon name="mute" label={t.muted} />}
             <time>{formatShort(row.last_ts_ms)}</time>

@@ -21,8 +21,6 @@ export function Section({ name, rows }: { name: keyof typeof t.sections; rows: R
   const toggle = () => {
     collapsed.value = { ...collapsed.value, [name]: !isCollapsed };
   };
-  const stays = (row: Row) =>
-    row.conversation_id === openId() || (isUnread(row) && !inbox.isMuted(row));
   return (
     <section aria-label={t.sections[name]}>
       <h2>
@@ -36,16 +34,22 @@ export function Section({ name, rows }: { name: keyof typeof t.sections; rows: R
   );
 }
 
+function stays(row: Row): boolean {
+  return row.conversation_id === openId() || (isUnread(row) && !inbox.isMuted(row));
+}
+
+/** Shows a page of rows, and up to another page of the later ones that have news. */
 export function Rows({ rows }: { rows: Row[] }) {
   const [limit, setLimit] = useState(FIRST_PAGE);
+  const shown = [...rows.slice(0, limit), ...rows.slice(limit).filter(stays).slice(0, FIRST_PAGE)];
   return (
     <>
       <ul>
-        {rows.slice(0, limit).map((row) => (
+        {shown.map((row) => (
           <InboxRow key={row.conversation_id} row={row} />
         ))}
       </ul>
-      {rows.length > limit && (
+      {rows.length > shown.length && (
         <button type="button" class="item hint" onClick={() => setLimit(limit + PAGE)}>
           {t.showMore}
         </button>

@@ -4,7 +4,7 @@ import { isUnread } from "@hearth/client/state";
 import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { isEmbedded } from "../../embed/host.ts";
-import { hasFeature } from "../../identity/config.ts";
+import { hasFeature, siteName } from "../../identity/config.ts";
 import { chat, inbox } from "../../model/chat.ts";
 import { isEncrypted } from "../../model/encryption.ts";
 import { type Row as InboxRow, matchesTitle, sections, usesEncryption } from "../../model/inbox.ts";
@@ -35,7 +35,7 @@ export function Sidebar() {
   return (
     <nav class="sidebar" aria-label={t.conversations}>
       <header>
-        <h1>{isEmbedded ? t.conversations : <a href={paths.home}>Hearth</a>}</h1>
+        <h1 class="clip">{isEmbedded ? t.conversations : <a href={paths.home}>{siteName()}</a>}</h1>
         {hasFeature("search") && (
           <IconButton icon="search" label={t.searchMessages} onClick={showSearch} />
         )}

@@ -1,7 +1,8 @@
 // The delivery status of the user's own message: queued, sending, saved, delivered or read.
 
-import type { MessagePayload as Message, OutboxEntry } from "@hearth/client";
+import type { Durability, MessagePayload as Message, OutboxEntry } from "@hearth/client";
 import { tabs } from "../../connection/session.ts";
+import { isSingleRegion } from "../../identity/config.ts";
 import { chat } from "../../model/chat.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { listNames, nameOf } from "../../model/people.ts";
@@ -82,21 +83,26 @@ function deliveryStatus({ conversation, message: { seq, thread, body_kind }, ent
   text: string;
   read?: true;
 } {
-  if (entry?.ack) return { icon: "check", text: t.saved[entry.ack.durability] };
+  if (entry?.ack) return { icon: "check", text: savedText(entry.ack.durability) ?? t.sent };
   if (entry) return { icon: "clock", text: entry.status === "sending" ? t.sending : t.queued };
-  const group = conversation.group.value;
-  const saved = group ? t.saved[group.durability] : t.sent;
+  const saved = savedText(conversation.group.value?.durability);
+  const withSaved = (text: string) => (saved ? `${text} · ${saved}` : text);
   // A device that cannot decrypt a message does not know who else cannot.
-  if (conversation.recipients && body_kind) return { icon: "check", text: saved };
+  if (conversation.recipients && body_kind) return { icon: "check", text: saved ?? t.sent };
   const readers = conversation.receipts.reached("read", seq);
   // A read cursor also passes the replies in threads that were never opened.
   if (readers.length > 0 && !thread)
-    return { icon: "checks", text: `${t.readBy(formatNames(readers))} · ${saved}`, read: true };
+    return { icon: "checks", text: withSaved(t.readBy(formatNames(readers))), read: true };
   const delivered =
     readers.length > 0 || conversation.receipts.reached("delivered", seq).length > 0;
   return delivered
-    ? { icon: "checks", text: `${t.delivered} · ${saved}` }
-    : { icon: "check", text: saved };
+    ? { icon: "checks", text: withSaved(t.delivered) }
+    : { icon: "check", text: saved ?? t.sent };
+}
+
+function savedText(durability?: Durability): string | undefined {
+  const isOnlyChoice = durability === "region" && isSingleRegion();
+  return durability && !isOnlyChoice ? t.saved[durability] : undefined;
 }
 
 function formatNames(users: string[]): string {

@@ -171,6 +171,10 @@ fn an_edit_keeps_the_attachments_and_a_deletion_lists_them() {
     run_logged(&mut group, &mut log, "bob", UserCommand::Send(picture).into());
     let edited = revised(&run_logged(&mut group, &mut log, "bob", edit("e-1", 3, "a caption")));
     assert_eq!(edited.draft.attachments, attachments);
+    let bare = revised(&run_logged(&mut group, &mut log, "bob", edit("e-2", 3, "")));
+    assert_eq!((bare.draft.body.text(), &bare.draft.attachments), (Some(""), &attachments));
+    let emptied = run_logged(&mut group, &mut log, "bob", edit("e-3", 2, ""));
+    assert_eq!(code(emptied), ErrorCode::BadRequest);
     let deleted = revised(&run_logged(&mut group, &mut log, "bob", delete("d-1", 3)));
     assert_eq!(deleted.draft.attachments, []);
     assert!(matches!(&log.last().unwrap().event, Event::Revised(it) if it.detached == ["med_1"]));

@@ -1,0 +1,57 @@
+//! Imposes and lifts [suspensions](crate::suspensions), with their records for the audit log and for a
+//! restore. Every step is idempotent, so a request that has failed can be repeated.
+
+use std::time::Duration;
+
+use boxed_async::boxed_async;
+use serde_json::json;
+use tasks::clock::unix_ms;
+use wire::UserId;
+use wire::command::{Actor, Refusal};
+
+use crate::context::ServiceContext;
+use crate::decisions::{self, Decision, Person};
+use crate::succession::Succession;
+use crate::suspensions::{Suspension, Suspensions};
+use crate::{audit, staff};
+
+/// The time that a suspension's response waits for the user's groups to get another owner.
+const SUCCESSION_WAIT: Duration = Duration::from_secs(3);
+
+/// Suspends a user, in place of any earlier suspension. Returns `conflict` for the last admin.
+#[boxed_async]
+pub async fn impose(
+    context: &ServiceContext,
+    actor: &Actor,
+    suspension: &Suspension,
+) -> Result<(), Refusal> {
+    let &Suspension { ref user_id, ref reason, ts_ms, until_ms, deactivated, .. } = suspension;
+    let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
+    let suspensions = Suspensions::new(context, &actor.tenant);
+    let suspend = suspensions.suspend(suspension);
+    let suspend = Box::pin(audit::perform(context, actor, "user.suspend", detail, suspend));
+    staff::unless_last_admin(context, &actor.tenant, user_id, suspend).await?;
+    let user = person(context, actor, user_id)?;
+    let decision = Decision::Suspension { user, until_ms, deactivated };
+    decisions::record(context, &actor.tenant, ts_ms, decision).await?;
+    // The suspension is in force, and must not appear to fail because one group is unavailable.
+    // The moderation service completes what this attempt leaves undone.
+    let succession = Succession::new(context, &actor.tenant, user_id);
+    _ = tokio::time::timeout(SUCCESSION_WAIT, succession.appoint_all()).await;
+    Ok(())
+}
+
+/// Ends a user's suspension, if they have one.
+#[boxed_async]
+pub async fn lift(context: &ServiceContext, actor: &Actor, user: &UserId) -> Result<(), Refusal> {
+    let suspensions = Suspensions::new(context, &actor.tenant);
+    let detail = json!({"user_id": user});
+    audit::perform(context, actor, "user.reinstate", detail, suspensions.lift(user)).await?;
+    let decision = Decision::Reinstatement { user: person(context, actor, user)? };
+    decisions::record(context, &actor.tenant, unix_ms(), decision).await
+}
+
+fn person(context: &ServiceContext, actor: &Actor, user: &UserId) -> Result<Person, Refusal> {
+    let subject = Suspension::subject_of(&actor.tenant, user);
+    Ok(Person { subject, ..Person::new(&context.world, &actor.tenant, user)? })
+}
