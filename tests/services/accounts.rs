@@ -421,34 +421,34 @@ async fn suspension_and_erasure_apply(here: &Visitor, root: &Login) {
 }
 
 async fn a_deactivated_account_is_out_of_reach(here: &Visitor, there: &Visitor, root: &Login) {
-    let gus = here.join(root, "gus").await;
-    let (direct, profile) = (root.user.direct(&gus.id).await, format!("/v1/users/{}", gus.id));
-    gus.user.send(&direct, "farewell").await;
+    let ned = here.join(root, "ned").await;
+    let (direct, profile) = (root.user.direct(&ned.id).await, format!("/v1/users/{}", ned.id));
+    ned.user.send(&direct, "farewell").await;
     let reply = json!({"conversation_id": direct, "client_msg_id": "last", "body": "good luck"});
     root.user.request_ok("POST", "/v1/messages", reply.clone()).await;
-    assert_eq!((gus.deactivate(root, true).await, root.deactivate(root, true).await), (403, 409));
-    assert_eq!(root.deactivate(&gus, true).await, 200);
+    assert_eq!((ned.deactivate(root, true).await, root.deactivate(root, true).await), (403, 409));
+    assert_eq!(root.deactivate(&ned, true).await, 200);
     assert_eq!(root.user.try_send(&direct).await, "forbidden");
     assert_eq!(root.user.request_ok("POST", "/v1/messages", reply).await["duplicate"], true);
     let mut socket = root.user.connect().await;
     socket.send_message(&direct, "m", "are you there?").await.unwrap();
     assert_eq!(socket.next_of("error").await["payload"]["code"], "forbidden");
-    assert_eq!(root.user.get("/v1/users?query=gus").await["users"], json!([]));
+    assert_eq!(root.user.get("/v1/users?query=ned").await["users"], json!([]));
     assert_eq!(root.user.history(&direct, 0).await[0]["body"], "farewell");
-    assert_eq!(here.try_password("gus", PASSWORD).await, 403);
+    assert_eq!(here.try_password("ned", PASSWORD).await, 403);
     let elsewhere = User::with_token(there.0.edge.clone(), root.user.token.clone());
     eventually("the profile at another edge", || async {
         (elsewhere.get(&profile).await["deactivated"] == true).then_some(())
     })
     .await;
-    let suspension = format!("/v1/moderation/suspensions/{}", gus.id);
+    let suspension = format!("/v1/moderation/suspensions/{}", ned.id);
     assert_eq!(root.user.status("DELETE", &suspension, Value::Null).await, 409);
 
-    assert_eq!(root.deactivate(&gus, false).await, 200);
+    assert_eq!(root.deactivate(&ned, false).await, 200);
     assert!(root.user.get(&profile).await["deactivated"].is_null());
     root.user.send(&direct, "welcome back").await;
-    here.assert_ended(&gus).await;
-    assert_eq!(here.try_password("gus", PASSWORD).await, 200);
+    here.assert_ended(&ned).await;
+    assert_eq!(here.try_password("ned", PASSWORD).await, 200);
 }
 
 async fn a_renamed_account_is_found_by_its_username(root: &User) {
@@ -494,12 +494,12 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
         tokio::join!(here.log_in("cat", "laptop"), here.log_in("root", "kiosk"), root.invite());
     let (phone, lost) = tokio::join!(here.log_in("cat", "phone"), here.log_in("cat", "tablet"));
     let (reset, _) = tokio::join!(root.reset_code(&cat), root.set_roles(&cat, &["tenant_admin"]));
-    let gus = here.log_in("gus", "phone").await;
+    let ned = here.log_in("ned", "phone").await;
     let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let url = format!("file://{}", folder.path().display());
     mesh.run_ok(&["backup", "create", "--to", &url]);
 
-    assert_eq!(root.deactivate(&gus, true).await, 200);
+    assert_eq!(root.deactivate(&ned, true).await, 200);
     cat.user.delete("/v1/devices/tablet").await;
     let statuses = tokio::join!(
         root.set_roles(&cat, &[]),
@@ -517,7 +517,7 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
     let here = Visitor::at(&mesh, "us-east");
     let (root, cat) = tokio::join!(here.refresh(&root), here.refresh(&cat));
     here.assert_ended(&kiosk).await;
-    assert_eq!(root.user.get(&format!("/v1/users/{}", gus.id)).await["deactivated"], true);
+    assert_eq!(root.user.get(&format!("/v1/users/{}", ned.id)).await["deactivated"], true);
     let refused = here.0.request("POST", "/v1/login/refresh", phone.body()).await;
     assert_eq!(refused.body["detail"], "this login has ended; sign in again", "it keeps its keys");
     let refused = here.0.request("POST", "/v1/login/refresh", lost.body()).await;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::{self, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
@@ -153,19 +153,27 @@ impl Socket {
 
     /// Returns the next frame or close event. Responds to pings automatically.
     pub async fn next(&mut self) -> Received {
-        if let Some(frame) = self.skipped.pop_front() {
-            return Received::Frame(frame);
+        timeout(HANG_TIMEOUT, self.listen()).await.expect("a frame arrives in time")
+    }
+
+    /// Like [`Socket::next`], but never times out. Cancel safe.
+    pub async fn listen(&mut self) -> Received {
+        match self.skipped.pop_front() {
+            Some(frame) => Received::Frame(frame),
+            None => self.receive().await,
         }
-        self.read("a frame", Instant::now() + HANG_TIMEOUT).await
     }
 
     /// A wait has one deadline, because the server's pings would restart a timeout for ever.
     async fn read(&mut self, description: &str, deadline: Instant) -> Received {
+        timeout_at(deadline, self.receive()).await.unwrap_or_else(|_| {
+            panic!("timed out waiting for {description}; buffered frames: {:?}", self.skipped)
+        })
+    }
+
+    async fn receive(&mut self) -> Received {
         loop {
-            let Ok(message) = timeout_at(deadline, self.stream.next()).await else {
-                panic!("timed out waiting for {description}; buffered frames: {:?}", self.skipped)
-            };
-            match message {
+            match self.stream.next().await {
                 Some(Ok(Message::Text(text))) => {
                     return Received::Frame(serde_json::from_str(&text).expect("JSON"));
                 }

@@ -177,7 +177,7 @@ impl Room {
     fn add(&mut self, user: User, by: User) {
         if !self.has_member(user) {
             let read_seq = self.messages.len();
-            let has_consented = user == by || by == APP;
+            let has_consented = self.kind != Kind::Channel && (user == by || by == APP);
             let member =
                 Member { role: Role::Member, joined_seq: read_seq + 1, read_seq, has_consented };
             self.members.insert(user, member);

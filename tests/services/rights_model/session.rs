@@ -42,7 +42,7 @@ async fn forward(
     loop {
         tokio::select! {
             frame = to_send.recv() => socket.send(frame?).await.ok()?,
-            next = socket.next() => match next {
+            next = socket.listen() => match next {
                 Received::Frame(frame) => received.send(frame).await.ok()?,
                 Received::Closed(_) => return None,
             },

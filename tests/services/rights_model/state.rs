@@ -106,7 +106,7 @@ pub(super) struct Member {
     pub(super) joined_seq: usize,
     pub(super) read_seq: usize,
     /// Whether the member created the conversation, wrote in it or joined it themselves, or was
-    /// added by the backend.
+    /// added by the backend. In a channel only writing counts.
     pub(super) has_consented: bool,
 }
 
@@ -222,10 +222,7 @@ impl State {
 
     /// Returns whether `user` has chosen to be in a conversation with `viewer`.
     pub(super) fn shares_with(&self, user: User, viewer: User) -> bool {
-        self.rooms.iter().any(|room| {
-            let has_consented = room.members.get(user).is_some_and(|member| member.has_consented);
-            room.kind != Kind::Channel && has_consented && room.has_member(viewer)
-        })
+        self.rooms.iter().any(|room| room.kind != Kind::Channel && room.introduces(user, viewer))
     }
 
     pub(super) fn shows_presence(&self, user: User, viewer: User) -> bool {
@@ -249,6 +246,11 @@ impl Room {
 
     pub(super) fn has_member(&self, user: User) -> bool {
         self.members.contains_key(user)
+    }
+
+    /// Returns whether `viewer` is a member, and `user` is one by consent.
+    pub(super) fn introduces(&self, user: User, viewer: User) -> bool {
+        self.members.get(user).is_some_and(|member| member.has_consented) && self.has_member(viewer)
     }
 
     pub(super) fn owners(&self) -> Vec<User> {

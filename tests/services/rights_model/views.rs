@@ -34,7 +34,9 @@ pub(super) fn expected(
         (Output::Files(index), _) => Expected::exactly(files(state, user, &state.rooms[index])),
         (Output::Sync(_) | Output::WatchedPresence, Some(_)) => return None,
         (_, Some(code)) => Expected::exactly(facts::refused(code)),
-        (Output::Details(index), None) => Expected::exactly(details(user, &state.rooms[index])),
+        (Output::Details(index), None) => {
+            Expected::exactly(details(state, user, &state.rooms[index]))
+        }
         (Output::History(index) | Output::ActedHistory(index), None) => {
             Expected::exactly(history(state, user, &state.rooms[index]))
         }
@@ -77,14 +79,16 @@ fn open_groups(state: &State, user: User) -> Vec<String> {
     facts
 }
 
-fn details(user: User, room: &Room) -> Vec<String> {
-    match outsider_refusal(room, user) {
-        Some(NOT_A_MEMBER) if user == TENANT_ADMIN => {}
+fn details(state: &State, user: User, room: &Room) -> Vec<String> {
+    let may_join = state.shows_directory(user) && room.has(Setting::Open) && !room.is_banned(user);
+    let shows_members = match outsider_refusal(room, user) {
+        Some(NOT_A_MEMBER) if user == TENANT_ADMIN => true,
+        Some(NOT_A_MEMBER) if may_join => false,
         Some(code) => return facts::refused(code),
-        None => {}
-    }
+        None => true,
+    };
     let mut facts = vec![format!("{} members", room.members.len())];
-    for (other, member) in &room.members {
+    for (other, member) in room.members.iter().filter(|_| shows_members) {
         let is_administered = user == TENANT_ADMIN && member.role >= Role::Admin;
         if room.kind != Kind::Channel || *other == user || is_administered || user == APP {
             facts.push(format!("{other} is {}", member.role.name()));
@@ -186,7 +190,8 @@ fn profiles(state: &State, user: User) -> Vec<String> {
     let sees_all = state.shows_directory(user) || [TENANT_ADMIN, APP].contains(&user);
     let mut facts = Vec::new();
     for other in USERS {
-        let is_shared = state.shares_with(other, user) && !state.blocks(other, user);
+        let is_introduced = state.rooms.iter().any(|room| room.introduces(other, user));
+        let is_shared = is_introduced && !state.blocks(other, user);
         if state.status(other) != Status::Erased && (sees_all || other == user || is_shared) {
             facts.push(format!("{other} is called {}", display_name(other)));
         }

@@ -79,8 +79,8 @@ impl Tokens for Login {
             self.state.lock().refresh_at = delay.map(|delay| Instant::now() + delay);
         }
         let state = self.state.lock();
-        // Clients would retry after an error or an expired token, but not after an invalid one.
-        Ok(if state.refresh_at.is_some() { state.tokens.token.clone() } else { "ended".into() })
+        // Clients would retry after an error or an expired token, but not after an empty one.
+        Ok(if state.refresh_at.is_some() { state.tokens.token.clone() } else { String::new() })
     }
 
     fn discard(&self, token: &str) -> bool {

@@ -48,7 +48,7 @@ impl Tokens for Guarded {
         let failure = |reason: &str| TokenError(reason.to_owned());
         let token = tokio::time::timeout(TIMEOUT, self.source.token()).await;
         let token = token.map_err(|_| failure("the source timed out"))??.trim().to_owned();
-        if token.is_empty() || token.contains(|c: char| c.is_whitespace() || "<{\"".contains(c)) {
+        if token.contains(|c: char| c.is_whitespace() || "<{\"".contains(c)) {
             return Err(failure("the source returned other text, such as an error page"));
         }
         let Claims { tenant, sub, .. } = Claims::of(&token);
@@ -76,13 +76,13 @@ mod tests {
         let jwt = |user: &str| {
             format!("h.{}.s", BASE64URL_NOPAD.encode(format!(r#"{{"sub":"{user}"}}"#).as_bytes()))
         };
-        let texts = ["<h1>502</h1>".into(), "\n".into(), jwt("ann") + "\n", jwt("bob"), jwt("ann")];
+        let texts = ["<h1>502</h1>".into(), jwt("ann") + "\n", jwt("bob"), jwt("ann")];
         let texts = Mutex::new(texts.into_iter());
         let guarded = Guarded::new(Arc::new(move || {
             let text = texts.lock().next();
             async { if let Some(text) = text { Ok(text) } else { std::future::pending().await } }
         }));
-        for expected in [None, None, Some(jwt("ann")), None, Some(jwt("ann")), None] {
+        for expected in [None, Some(jwt("ann")), None, Some(jwt("ann")), None] {
             assert_eq!(guarded.token().await.ok(), expected);
         }
     }
