@@ -259,6 +259,7 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("quinn-proto", &["mesh"]),
     ("foca", &["mesh"]),
     ("fjall", &["store"]),
+    ("lsm-tree", &["store"]),
     ("scylla", &["store-cql"]),
     ("redis", &["region-cache"]),
     ("tantivy", &["search"]),
@@ -398,8 +399,7 @@ fn each_external_library_is_used_only_by_its_owners() {
     let mut findings = Vec::new();
     for member in members().iter().filter(|member| member.name != "stories") {
         let name = member.name.as_str();
-        // Benchmarks use the libraries directly as their baselines.
-        for dep in member.deps.iter().filter(|dep| name != "bench" || dep.kind == Normal) {
+        for dep in &member.deps {
             let Some((_, owners)) = OWNERS.iter().find(|(library, _)| *library == dep.name) else {
                 continue;
             };

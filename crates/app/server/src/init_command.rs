@@ -31,6 +31,9 @@ use self::output::Output;
 use self::plan::Plan;
 use self::report::Report;
 
+/// The directory with the original keys and passwords.
+const SECRETS: &str = "secrets";
+
 const EXAMPLE: &str = include_str!("../../../../deploy/init/plan.toml");
 
 /// Write a folder for each machine of a deployment, with its configuration, certificates, systemd

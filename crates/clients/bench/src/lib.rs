@@ -5,17 +5,16 @@
 //! |---|---|
 //! | `options` | defines the command line |
 //! | `target`, `child` | connect to the local mesh or a deployment, or start a temporary mesh |
-//! | [`sessions`], `pacer`, [`load`] | generate open-loop or closed-loop load over raw WebSockets |
+//! | `sessions`, `pacer`, `load` | generate open-loop or closed-loop load over raw WebSockets |
 //! | `control`, `path`, `distances` | provide the controls: a bare server, and a route's minimum latency |
 //! | `latency`, `throughput`, `fanout`, `idle`, `storm`, `presence`, `failover`, `history`, `team` | implement one benchmark each |
 //! | `controls` | measures this machine's network and disk, without a mesh |
 //! | `population` | creates the users and groups for `idle` and `storm` |
-//! | [`samples`], [`usage`], `admin` | collect latencies, CPU and memory use, and node metrics |
+//! | `samples`, `usage`, `admin` | collect latencies, CPU and memory use, and node metrics |
 //! | `warnings` | detects unreliable runs |
 //! | `progress`, `report` | print the progress and the results |
 //!
 //! The crate also implements two related commands: [`replay`] and [`capacity`].
-//! The benchmarks in `benches/` use the same load generator, and are built only by `cargo bench`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -30,7 +29,7 @@ mod fanout;
 mod history;
 mod idle;
 mod latency;
-pub mod load;
+mod load;
 mod options;
 mod pacer;
 mod path;
@@ -39,13 +38,13 @@ mod presence;
 mod progress;
 pub mod replay;
 mod report;
-pub mod samples;
-pub mod sessions;
+mod samples;
+mod sessions;
 mod storm;
 mod target;
 mod team;
 mod throughput;
-pub mod usage;
+mod usage;
 mod warnings;
 
 use std::time::Duration;

@@ -28,15 +28,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A session and the frames that it sends repeatedly.
 #[derive(Clone)]
-pub struct Flow {
-    pub session: usize,
-    pub sends: Sends,
+pub(crate) struct Flow {
+    pub(crate) session: usize,
+    pub(crate) sends: Sends,
     /// Number of receivers expected for each send.
-    pub receivers: usize,
+    pub(crate) receivers: usize,
 }
 
 #[derive(Clone)]
-pub enum Sends {
+pub(crate) enum Sends {
     /// Messages to this conversation.
     Messages(String),
     Pings,
@@ -47,7 +47,7 @@ pub enum Sends {
 }
 
 #[derive(Clone, Copy)]
-pub enum Pace {
+pub(crate) enum Pace {
     /// Open loop: `rate` sends per second, rotating through the flows.
     Open { rate: f64 },
     /// Closed loop: `window` sends in flight.
@@ -56,14 +56,14 @@ pub enum Pace {
     Once,
 }
 
-pub struct Load<'a> {
+pub(crate) struct Load<'a> {
     /// Label for the progress bar.
-    pub name: &'a str,
-    pub flows: &'a [Flow],
-    pub pace: Pace,
+    pub(crate) name: &'a str,
+    pub(crate) flows: &'a [Flow],
+    pub(crate) pace: Pace,
     /// Sends scheduled during the warm-up are made but not measured.
-    pub warm_up: Duration,
-    pub duration: Duration,
+    pub(crate) warm_up: Duration,
+    pub(crate) duration: Duration,
 }
 
 /// A measured response or delivery.
@@ -76,35 +76,35 @@ pub(super) struct Sample {
 }
 
 #[derive(Default)]
-pub struct Outcome {
+pub(crate) struct Outcome {
     /// Number of sends, including the warm-up.
-    pub sent: u64,
+    pub(crate) sent: u64,
     /// Time from a send's scheduled time to its last response or delivery.
-    pub complete: Samples,
+    pub(crate) complete: Samples,
     /// Time from a send's first delivery to its last.
-    pub spread: Samples,
+    pub(crate) spread: Samples,
     /// Time from a send's scheduled time until it was actually sent.
-    pub lateness: Samples,
+    pub(crate) lateness: Samples,
     /// Number of rejected sends, by error code.
-    pub rejected: BTreeMap<String, u64>,
+    pub(crate) rejected: BTreeMap<String, u64>,
     /// Number of sends with a missing response or delivery.
-    pub incomplete: usize,
+    pub(crate) incomplete: usize,
     /// Number of duplicate arrivals at a session. Duplicates are detected only while the send is
     /// still outstanding.
-    pub duplicates: usize,
-    pub closed: usize,
+    pub(crate) duplicates: usize,
+    pub(crate) closed: usize,
     /// Number of sends that completed between the warm-up and the end, regardless of when they were
     /// scheduled.
-    pub completed: u64,
+    pub(crate) completed: u64,
     /// Length of the measured period. Shorter than planned if the run was stopped.
-    pub elapsed: Duration,
+    pub(crate) elapsed: Duration,
     /// CPU use of the load generator, as a fraction of one CPU.
-    pub generator_cpu: Option<f64>,
+    pub(crate) generator_cpu: Option<f64>,
 }
 
 impl Outcome {
     /// Returns the number of completed sends per second.
-    pub fn rate(&self) -> f64 {
+    pub(crate) fn rate(&self) -> f64 {
         self.completed as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 }
@@ -144,7 +144,7 @@ impl Load<'_> {
     }
 
     /// Sends for the whole duration without showing progress, then waits for outstanding responses.
-    pub async fn run_to_end(&self, sessions: &mut Sessions) -> Outcome {
+    pub(crate) async fn run_to_end(&self, sessions: &mut Sessions) -> Outcome {
         self.drive(&Progress::none(), &CancellationToken::new(), sessions, drop).await
     }
 

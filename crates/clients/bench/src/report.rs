@@ -33,7 +33,7 @@ const HEADLINE_COLUMNS: &[Column] =
 const PRINTED_ROWS_MAX: usize = 12;
 
 /// The result of a run. `--json` prints it in the format described in
-/// `docs/guides/benchmarking.md`.
+/// `docs/reference/bench.md`.
 #[derive(Default, Serialize)]
 pub(super) struct Report {
     bench: &'static str,

@@ -9,7 +9,7 @@ use hdrhistogram::Histogram;
 const CURVE_POINTS: u8 = 40;
 
 #[derive(Clone)]
-pub struct Samples(Histogram<u64>);
+pub(crate) struct Samples(Histogram<u64>);
 
 impl Default for Samples {
     fn default() -> Self {
@@ -18,20 +18,20 @@ impl Default for Samples {
 }
 
 impl Samples {
-    pub fn record(&mut self, latency: Duration) {
+    pub(crate) fn record(&mut self, latency: Duration) {
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         self.0.record(micros).expect("the histogram resizes automatically");
     }
 
-    pub fn add(&mut self, other: &Self) {
+    pub(crate) fn add(&mut self, other: &Self) {
         self.0.add(&other.0).expect("the histogram resizes automatically");
     }
 
-    pub fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.0.len()
     }
 
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
@@ -40,15 +40,15 @@ impl Samples {
         (!self.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e3)
     }
 
-    pub fn p50(&self) -> Option<f64> {
+    pub(crate) fn p50(&self) -> Option<f64> {
         self.quantile(0.5)
     }
 
-    pub fn p99(&self) -> Option<f64> {
+    pub(crate) fn p99(&self) -> Option<f64> {
         self.quantile(0.99)
     }
 
-    pub fn mean(&self) -> Option<f64> {
+    pub(crate) fn mean(&self) -> Option<f64> {
         (!self.is_empty()).then(|| self.0.mean() / 1e3)
     }
 
@@ -67,7 +67,7 @@ pub(super) fn ratio(figure: Option<f64>, control: Option<f64>) -> Option<f64> {
     Some(figure? / control.filter(|control| *control > 0.0)?)
 }
 
-pub fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
+pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<_> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied()

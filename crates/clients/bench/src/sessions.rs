@@ -30,14 +30,14 @@ pub(super) const READ_BUFFER_BYTES: usize = 2_048;
 
 /// The edge URL and token of a session.
 #[derive(Clone)]
-pub struct Login {
-    pub url: String,
-    pub token: String,
+pub(crate) struct Login {
+    pub(crate) url: String,
+    pub(crate) token: String,
 }
 
 /// A session's role. Every session receives the responses to its own frames.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Role {
+pub(crate) enum Role {
     Sender,
     /// Also reports the messages and presence changes that it receives.
     Receiver,
@@ -63,7 +63,7 @@ pub(super) enum ArrivalKind {
 }
 
 /// A set of open sessions, identified by index. Dropping it disconnects them all.
-pub struct Sessions {
+pub(crate) struct Sessions {
     /// Prefix of every frame ID, so that frames from other clients are ignored.
     prefix: String,
     issued: u64,
@@ -78,16 +78,16 @@ pub struct Sessions {
 }
 
 /// A socket that has received its `hello`.
-pub struct Connected {
-    pub socket: WebSocketStream<net::Stream>,
-    pub hello: Hello,
+pub(crate) struct Connected {
+    pub(crate) socket: WebSocketStream<net::Stream>,
+    pub(crate) hello: Hello,
     deferrals: u64,
 }
 
 #[derive(Deserialize)]
-pub struct Hello {
+pub(crate) struct Hello {
     pub(super) region: String,
-    pub resume: String,
+    pub(crate) resume: String,
 }
 
 impl Default for Sessions {
@@ -97,7 +97,7 @@ impl Default for Sessions {
 }
 
 impl Sessions {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (arrivals_tx, arrivals) = mpsc::channel(ARRIVALS_MAX);
         let prefix = format!("{:x}-", tasks::clock::unix_time().as_micros());
         let (frames, tickets, tasks) = (Vec::new(), Vec::new(), JoinSet::new());
@@ -108,7 +108,7 @@ impl Sessions {
     ///
     /// # Errors
     /// Fails if a session is rejected permanently or does not receive `hello` in time.
-    pub async fn open(
+    pub(crate) async fn open(
         &mut self,
         trust: &Trust,
         logins: &[Login],
@@ -140,7 +140,7 @@ impl Sessions {
     }
 
     /// Queues a frame. Returns `false` if the session is closed or its queue is full.
-    pub fn send(&self, session: usize, frame: String) -> bool {
+    pub(crate) fn send(&self, session: usize, frame: String) -> bool {
         self.frames[session].as_ref().is_some_and(|frames| frames.try_send(frame).is_ok())
     }
 
@@ -160,7 +160,7 @@ impl Sessions {
 ///
 /// # Errors
 /// See [`Sessions::open`].
-pub async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Connected> {
+pub(crate) async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Connected> {
     let attempts = async {
         let mut deferrals = 0;
         let mut socket = loop {

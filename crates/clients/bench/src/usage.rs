@@ -121,7 +121,7 @@ fn numbers(text: &str) -> Vec<f64> {
     text.split(' ').filter_map(|it| it.parse().ok()).collect()
 }
 
-pub fn resident_kib(pid: u32) -> Option<f64> {
+pub(crate) fn resident_kib(pid: u32) -> Option<f64> {
     kib(&format!("/proc/{pid}/status"), "VmRSS")
 }
 

@@ -1,6 +1,7 @@
 //! The parts of MLS (RFC 9420) that can be read without cryptography: Hearth's credential format
 //! and the unencrypted header of an application message.
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 use crate::change::StreamPosition;
@@ -19,7 +20,7 @@ const POSITION_BYTES: usize = 16;
 /// Names a device of a stream's user without its id.
 #[must_use]
 pub fn device_hash(stream: ConversationId, device: &[u8]) -> String {
-    format!("{:x}", Sha256::new().chain_update(stream.to_string()).chain_update(device).finalize())
+    HEXLOWER.encode(&Sha256::new().chain_update(stream.to_string()).chain_update(device).finalize())
 }
 
 /// Returns the identity in a device's basic credential: the user id, a zero byte and the device id.

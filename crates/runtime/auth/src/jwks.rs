@@ -1,6 +1,7 @@
 //! JSON Web Key Sets (RFC 7517): the public keys of an identity provider, each pinned to a single
 //! algorithm.
 
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED, ParsedPublicKey};
 use data_encoding::BASE64URL_NOPAD;
 use ed25519_dalek::VerifyingKey;
 use jsonwebtoken::{Algorithm, DecodingKey};
@@ -165,8 +166,6 @@ fn decode_key(raw: &RawKey) -> Result<Option<(Algorithm, DecodingKey, Fingerprin
     Ok(Some((algorithm, key, Sha256::digest(public).into())))
 }
 
-/// Decodes an Ed25519 key. The length must be checked here, because `jsonwebtoken` slices the first
-/// 32 bytes without checking it.
 fn ed25519(raw: &RawKey) -> Result<(DecodingKey, Vec<u8>), &'static str> {
     let x: [u8; 32] = bytes(&raw.x)?.try_into().map_err(|_| "x is not 32 bytes")?;
     let key = VerifyingKey::from_bytes(&x).map_err(|_| "x is not a point on the curve")?;
@@ -182,28 +181,29 @@ fn p256(raw: &RawKey) -> Result<(DecodingKey, Vec<u8>), &'static str> {
         return Err("x and y are not 32 bytes each");
     }
     let point = [&[4][..], &x, &y].concat();
-    let key = DecodingKey::from_ec_der(&point);
-    // If the point is not on the curve, this fails before the signature is examined.
-    jsonwebtoken::crypto::verify("", b"", &key, Algorithm::ES256)
+    ParsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &point)
         .map_err(|_| "x and y are not a point on P-256")?;
-    Ok((key, point))
+    Ok((DecodingKey::from_ec_der(&point), point))
 }
 
-/// Decodes an RSA key with a modulus of 2048 to 4096 bits and an odd exponent from 3 to 2^32. This
-/// is the range that the `rsa` crate supports, minus the weak keys.
+/// Decodes an RSA key with a modulus of 2048 to 4096 bits and an odd exponent from 3 to 2^32.
 fn rsa(raw: &RawKey) -> Result<(DecodingKey, Vec<u8>), &'static str> {
     let (n, e) = (bytes(&raw.n)?, bytes(&raw.e)?);
-    let bits = match n.iter().position(|byte| *byte != 0) {
-        Some(zeros) => (n.len() - zeros) * 8 - n[zeros].leading_zeros() as usize,
-        None => 0,
-    };
+    let modulus = without_leading_zeros(&n);
+    let bits = modulus.first().map_or(0, |byte| modulus.len() * 8 - byte.leading_zeros() as usize);
     if !(2048..=4096).contains(&bits) {
         return Err("n is not 2048 to 4096 bits long");
     }
-    if e.len() > 4 || e.last().is_none_or(|last| last % 2 == 0) || e.as_slice() == [1] {
+    let exponent = without_leading_zeros(&e);
+    if e.len() > 4 || exponent.last().is_none_or(|last| last % 2 == 0) || exponent == [1] {
         return Err("e is not an odd number from 3 to 2^32");
     }
-    Ok((DecodingKey::from_rsa_raw_components(&n, &e), [n, e].concat()))
+    Ok((DecodingKey::from_rsa_raw_components(modulus, exponent), [n, e].concat()))
+}
+
+/// Some providers prefix a sign byte (RFC 7518, section 6.3.1.1), which AWS-LC rejects.
+fn without_leading_zeros(number: &[u8]) -> &[u8] {
+    &number[number.iter().take_while(|byte| **byte == 0).count()..]
 }
 
 fn bytes(field: &Option<String>) -> Result<Vec<u8>, &'static str> {

@@ -5,7 +5,6 @@
 
 use std::sync::LazyLock;
 
-use argon2::password_hash::SaltString;
 use argon2::{Argon2, Params, PasswordHash, PasswordHasher as _, PasswordVerifier as _};
 use limits::FairPermit;
 use service::pools::{self, Capacity, FairSemaphore, Pool, queue};
@@ -43,8 +42,9 @@ impl Hasher {
     pub(crate) async fn hash(&self, password: String) -> Result<String, Refusal> {
         run(move || {
             let params = Params::new(MEMORY_KIB, ITERATIONS, 1, None).ok()?;
-            let salt = SaltString::encode_b64(&rand::random::<[u8; 16]>()).ok()?;
-            let hash = Argon2::from(params).hash_password(password.as_bytes(), &salt).ok()?;
+            let salt = rand::random::<[u8; 16]>();
+            let hash: PasswordHash =
+                Argon2::from(params).hash_password_with_salt(password.as_bytes(), &salt).ok()?;
             Some(hash.to_string())
         })
         .await

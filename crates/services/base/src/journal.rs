@@ -5,6 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use data_encoding::HEXLOWER;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -152,7 +153,8 @@ impl<'a> Journal<'a> {
 }
 
 fn key(ts_ms: u64, name: &str) -> String {
-    let mut key = format!("{:012x}{:x}", TS_MS_MAX.saturating_sub(ts_ms), Sha256::digest(name));
+    let hash = HEXLOWER.encode(&Sha256::digest(name));
+    let mut key = format!("{:012x}{hash}", TS_MS_MAX.saturating_sub(ts_ms));
     key.truncate(KEY_CHARS);
     key
 }

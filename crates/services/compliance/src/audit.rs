@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::rights::Action;
+use data_encoding::HEXLOWER;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -100,7 +101,7 @@ struct JournalEntry {
 }
 
 pub(crate) fn next_hash(previous: &str, line: &str) -> String {
-    format!("{:x}", Sha256::new().chain_update(previous).chain_update(line).finalize())
+    HEXLOWER.encode(&Sha256::new().chain_update(previous).chain_update(line).finalize())
 }
 
 /// Returns the line for a change of the journal, unless the change adds no entry.
@@ -110,7 +111,7 @@ fn line_of(event: &Event) -> Option<String> {
     let mut entry = if entry.is_restricted() { entry } else { entry.pseudonymized(&stored.tenant) };
     let detail = entry.detail.to_string();
     if detail.len() > DETAIL_BYTES_MAX {
-        entry.detail = json!({"sha256": format!("{:x}", Sha256::digest(detail))});
+        entry.detail = json!({"sha256": HEXLOWER.encode(&Sha256::digest(detail))});
     }
     serde_json::to_string(&entry).ok().filter(|_| !redacted)
 }

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use conversation::shard::{FenceMode, Nonce};
+use data_encoding::HEXLOWER;
 use objects::{Path, Storage};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -72,7 +73,7 @@ impl Identity {
     #[must_use]
     pub fn encode(self) -> Bytes {
         let json = serde_json::to_string(&self).expect("plain data in memory always serializes");
-        format!("{json}\n{:x}\n", Sha256::digest(&json)).into()
+        format!("{json}\n{}\n", HEXLOWER.encode(&Sha256::digest(&json))).into()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::de::DeserializeOwned;
@@ -147,7 +148,7 @@ pub fn erased_subject(erasure_id: &str) -> Option<Subject> {
 #[must_use]
 pub fn key(directory: &str, ts_ms: u64, content: &[u8]) -> String {
     let hash = Sha256::new().chain_update(ts_ms.to_be_bytes()).chain_update(content).finalize();
-    format!("{directory}/{ts_ms:013}-{hash:x}.entry")
+    format!("{directory}/{ts_ms:013}-{}.entry", HEXLOWER.encode(&hash))
 }
 
 /// Returns the time in a key, or `None` for another file, such as one that is being written.

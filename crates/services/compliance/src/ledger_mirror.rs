@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use futures_util::future::join_all;
 use objects::Path;
 use serde::Serialize;
@@ -87,7 +88,7 @@ pub(crate) fn encode(request: &Request) -> Bytes {
     }
     let Request { erasure_id, target, requested_ms, delay_ms } = request;
     let fields = format!("{erasure_id} {target} {requested_ms} {delay_ms}");
-    let sha256 = format!("{:x}", Sha256::digest(fields));
+    let sha256 = HEXLOWER.encode(&Sha256::digest(fields));
     let json = serde_json::to_vec(&Entry { request, sha256 });
     json.expect("plain data in memory always serializes").into()
 }

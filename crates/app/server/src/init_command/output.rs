@@ -8,16 +8,16 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use topology::World;
 
+use super::SECRETS;
 use super::layout::Layout;
 use super::plan::Plan;
 use crate::authority;
 
-/// The directory with the original keys and passwords.
-pub(super) const SECRETS: &str = "secrets";
 const STATE_FILE: &str = "state.json";
 
 /// The record of a run.
@@ -210,5 +210,5 @@ fn remove(path: &Path, root: &Path) -> anyhow::Result<()> {
 }
 
 fn digest(text: &str) -> String {
-    format!("{:x}", Sha256::digest(text))
+    HEXLOWER.encode(&Sha256::digest(text))
 }

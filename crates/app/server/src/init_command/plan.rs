@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use topology::{Founding, MeshId, RegionState, World};
 use wire::ids::NodeName;
 
-use super::output::SECRETS;
+use super::SECRETS;
 
 pub(super) const FORCE_HINT: &str = "pass --force if the deployment has never run";
 

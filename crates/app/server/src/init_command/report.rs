@@ -7,8 +7,9 @@ use std::path::Path;
 use serde::Serialize;
 use topology::{RegionState, World};
 
+use super::SECRETS;
 use super::database::{REPLICATION_FILE, SETUP_FILE};
-use super::output::{Change, SECRETS};
+use super::output::Change;
 use super::plan::{Plan, Role};
 use crate::node_process::reload::without_tenants;
 

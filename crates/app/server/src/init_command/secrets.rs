@@ -9,8 +9,9 @@ use rcgen::{
     KeyUsagePurpose,
 };
 
+use super::SECRETS;
 use super::database::{Cluster, SETUP_FILE, TLS_NAME};
-use super::output::{Output, SECRETS};
+use super::output::Output;
 use super::plan::{Plan, Role};
 use crate::authority;
 

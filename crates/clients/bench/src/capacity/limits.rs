@@ -1,5 +1,6 @@
 //! The limits that more nodes do not raise, and the zones and meshes that a plan therefore needs.
-//! docs/guides/capacity.md derives each of them.
+//! docs/reference/bench.md derives each of them.
+//! A plan is the load that is passed to `hearth capacity`, and a mesh is one separate deployment.
 
 use serde::Serialize;
 

@@ -64,6 +64,10 @@ pub(crate) const DUO: &str = "https://id.duo.example";
 
 pub(crate) fn mesh() -> Mesh {
     let acme = json!({"keys": [public(&rsa(), Algorithm::RS256, Some("r")), public(&p256(), Algorithm::ES256, Some("e"))]});
+    mesh_with(&acme)
+}
+
+pub(crate) fn mesh_with(acme: &Value) -> Mesh {
     let duo = json!({"keys": [public_ed25519(7, "d")]});
     let issuer = |name: &str, issuer: &str, jwks: &Value| TenantIssuer {
         tenant: tenant(name),
@@ -74,7 +78,7 @@ pub(crate) fn mesh() -> Mesh {
     let dev = DevIssuer::from_seed([1; 32]);
     let verifier = Verifier::new(VerifierOptions {
         tenants: ["demo", "acme", "duo"].map(tenant).to_vec(),
-        issuers: vec![issuer("acme", ACME, &acme), issuer("duo", DUO, &duo)],
+        issuers: vec![issuer("acme", ACME, acme), issuer("duo", DUO, &duo)],
         dev: Some(dev.public_key()),
         stream: StreamKey::from_seed([2; 32]),
     });

@@ -80,6 +80,15 @@ fn alg_none_is_rejected_in_any_spelling() {
 }
 
 #[test]
+fn an_rsa_modulus_with_a_sign_byte_verifies_tokens() {
+    let mut jwk = public(&rsa(), Algorithm::RS256, Some("r"));
+    let n = data_encoding::BASE64URL_NOPAD.decode(jwk["n"].as_str().unwrap().as_bytes()).unwrap();
+    jwk["n"] = json!(data_encoding::BASE64URL_NOPAD.encode(&[&[0], n.as_slice()].concat()));
+    let token = sign(&header(Algorithm::RS256, "r"), &claims(), &rsa());
+    mesh_with(&json!({"keys": [jwk]})).check(&token).unwrap();
+}
+
+#[test]
 fn a_public_key_cannot_be_used_as_an_hmac_secret() {
     let mesh = mesh();
     let jwk = public(&rsa(), Algorithm::RS256, Some("r"));

@@ -1,6 +1,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use service::erasure_grace::{ID_PREFIX as PREFIX, TENANT_INFIX};
 use sha2::{Digest as _, Sha256};
@@ -50,7 +51,7 @@ impl ErasureId {
 
     /// Returns uniformly distributed hex digits, for spreading erasures over tables and keys.
     pub(super) fn partition(&self, digits: usize) -> String {
-        let mut hash = format!("{:x}", Sha256::digest(self.to_string()));
+        let mut hash = HEXLOWER.encode(&Sha256::digest(self.to_string()));
         hash.truncate(digits);
         hash
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
+use data_encoding::HEXLOWER;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom as _;
@@ -34,7 +35,8 @@ pub(super) async fn add(
     ledger: &Archive,
     key: &str,
 ) -> Result<(), Refusal> {
-    let marker = format!("{}/{:x}.key", prefix(AREA, tenant), Sha256::digest(key));
+    let hash = HEXLOWER.encode(&Sha256::digest(key));
+    let marker = format!("{}/{hash}.key", prefix(AREA, tenant));
     ledger.put(&marker, key.to_owned().into()).await?;
     shared.unmirrored.tenants.lock().insert(tenant.clone());
     shared.unmirrored.added.notify_one();

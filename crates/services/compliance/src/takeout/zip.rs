@@ -4,6 +4,7 @@
 use std::io::{self, BufWriter, Write};
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -111,7 +112,7 @@ fn write_entry(
     encoder.finish()?;
     let bytes = descriptor.uncompressed_size();
     entry.finish(descriptor)?;
-    Ok(json!({"path": path, "bytes": bytes, "sha256": format!("{:x}", hash.finalize())}))
+    Ok(json!({"path": path, "bytes": bytes, "sha256": HEXLOWER.encode(&hash.finalize())}))
 }
 
 struct Output {
