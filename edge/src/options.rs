@@ -33,34 +33,17 @@ config::section! {
         /// clients are local, the default is false.
         limit_loopback: bool = default("true"),
         /// Timeout for the TLS handshake and for the request head; the connection is then closed. A
-        /// slow request gets extra time according to `http_bytes_per_second_min`, but must never
-        /// pause for longer than this.
+        /// slow request gets one more second for each 200 bytes, but must never pause for longer
+        /// than this.
         http_head_timeout as "http_head_timeout_s": Duration = default("10") in SECONDS => Duration::from_secs,
         /// Timeout for the request body, extended in the same way. The request is then rejected
         /// with 400 `bad_request`.
         http_read_timeout as "http_read_timeout_s": Duration = default("15") in SECONDS => Duration::from_secs,
-        /// Minimum average rate of a request head or body. The timeout grows by one second each
-        /// time this many bytes arrive.
-        http_bytes_per_second_min: u32 = default("200") in COUNT,
         /// Closes the connection if the client reads nothing of a response for this long.
         http_write_timeout as "http_write_timeout_s": Duration = default("15") in SECONDS => Duration::from_secs,
         /// Closes the connection after this long without a request. Keep it above the idle timeout
         /// of any proxy in front of the edge.
         http_idle_timeout as "http_idle_timeout_s": Duration = default("75") in SECONDS => Duration::from_secs,
-        /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed
-        /// after this many responses; HTTP/2 refuses further streams until one completes.
-        http_pipelined: u32 = default("32") in COUNT,
-        /// Maximum number of outstanding requests per shard. Further requests fail with
-        /// `overloaded`.
-        requests_per_shard: usize = default("8192") in COUNT,
-        /// Maximum number of outstanding requests per session. At the limit, the edge stops reading
-        /// from the session.
-        requests_per_session: usize = default("64") in COUNT,
-        /// Maximum number of events queued for one session. On overflow, the session is marked
-        /// `behind` in that conversation and catches up from history.
-        outbox_events: usize = default("256") in COUNT,
-        /// Maximum size of the events queued for one session.
-        outbox_bytes: usize = default("262144") in COUNT,
         /// Memory for the queued events of all sessions. One user can use 1/16 of the free part. On
         /// overflow, the users with the most queued events are marked `behind` first.
         outbox_memory_bytes: usize = default("268435456") in MEMORY,
@@ -77,31 +60,50 @@ config::section! {
         /// How long a request waits for the conversation's home, including takeovers, before it
         /// fails with `home_unavailable`.
         home_deadline as "home_deadline_s": Duration = default("30") in SECONDS => Duration::from_secs,
-        /// How long `hello` waits for a replica or for the homes of the user's conversations.
-        /// Conversations whose home responds later are attached then.
-        hello_wait as "hello_wait_ms": Duration = default("3000") in MILLIS => Duration::from_millis,
-        /// How long events are held after `hello` for the client's first frame. If that frame is a
-        /// `sync`, its response is sent first.
-        first_frame_wait as "first_frame_wait_ms": Duration = default("250") in MILLIS => Duration::from_millis,
         /// Ping interval. A session that is silent for two intervals is closed with code 4008.
         heartbeat as "heartbeat_s": Duration = default("20") in SECONDS => Duration::from_secs,
-        /// Closes a session with code 4030 if it reads none of its pending data for this long.
-        stall_timeout as "stall_timeout_s": Duration = default("30") in SECONDS => Duration::from_secs,
-        /// Closes a session with code 4030 if it stays `behind` for this long.
-        behind_timeout as "behind_timeout_s": Duration = default("120") in SECONDS => Duration::from_secs,
-        /// Closes a session with code 1008 after this many invalid frames within
-        /// `abuse_window_s`.
-        bad_frames: u32 = default("20") in COUNT,
-        /// Time window for `bad_frames`.
-        abuse_window as "abuse_window_s": Duration = default("10") in SECONDS => Duration::from_secs,
-        /// How long the edge stays subscribed to a conversation after its last session ends, in
-        /// case clients reconnect.
-        linger as "linger_s": Duration = default("15") in SECONDS => Duration::from_secs,
         /// Maximum lifetime of a session, even if its token is valid for longer. The session is
         /// then closed with code 4001.
         session_ttl as "session_ttl_s": Duration = default("86400") in 60..=604_800 => Duration::from_secs,
+
+        // These were keys in 0.2.0. They move to `internal` in the release after 0.3.0.
+        /// Minimum average rate of a request head or body. The timeout grows by one second each
+        /// time this many bytes arrive.
+        http_bytes_per_second_min: u32 = deprecated("200") in COUNT,
+        /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed
+        /// after this many responses; HTTP/2 refuses further streams until one completes.
+        http_pipelined: u32 = deprecated("32") in COUNT,
+        /// Maximum number of outstanding requests per shard. Further requests fail with
+        /// `overloaded`.
+        requests_per_shard: usize = deprecated("8192") in COUNT,
+        /// Maximum number of outstanding requests per session. At the limit, the edge stops reading
+        /// from the session.
+        requests_per_session: usize = deprecated("64") in COUNT,
+        /// Maximum number of events queued for one session. On overflow, the session is marked
+        /// `behind` in that conversation and catches up from history.
+        outbox_events: usize = deprecated("256") in COUNT,
+        /// Maximum size of the events queued for one session.
+        outbox_bytes: usize = deprecated("262144") in COUNT,
+        /// How long `hello` waits for a replica or for the homes of the user's conversations.
+        /// Conversations whose home responds later are attached then.
+        hello_wait as "hello_wait_ms": Duration = deprecated("3000") in MILLIS => Duration::from_millis,
+        /// How long events are held after `hello` for the client's first frame. If that frame is a
+        /// `sync`, its response is sent first.
+        first_frame_wait as "first_frame_wait_ms": Duration = deprecated("250") in MILLIS => Duration::from_millis,
+        /// Closes a session with code 4030 if it reads none of its pending data for this long.
+        stall_timeout as "stall_timeout_s": Duration = deprecated("30") in SECONDS => Duration::from_secs,
+        /// Closes a session with code 4030 if it stays `behind` for this long.
+        behind_timeout as "behind_timeout_s": Duration = deprecated("120") in SECONDS => Duration::from_secs,
+        /// Closes a session with code 1008 after this many invalid frames within
+        /// `abuse_window_s`.
+        bad_frames: u32 = deprecated("20") in COUNT,
+        /// Time window for `bad_frames`.
+        abuse_window as "abuse_window_s": Duration = deprecated("10") in SECONDS => Duration::from_secs,
+        /// How long the edge stays subscribed to a conversation after its last session ends, in
+        /// case clients reconnect.
+        linger as "linger_s": Duration = deprecated("15") in SECONDS => Duration::from_secs,
         /// Lifetime of a stream token.
-        stream_token_ttl as "stream_token_ttl_s": Duration = default("60") in 1..=60 => Duration::from_secs,
+        stream_token_ttl as "stream_token_ttl_s": Duration = deprecated("60") in 1..=60 => Duration::from_secs,
     }
     internal {
         /// How long an HTTP request waits for [`Limits::page_memory_bytes`] to have room.

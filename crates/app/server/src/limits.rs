@@ -45,6 +45,9 @@ impl UpLimits {
         };
         config::load(path, |root| {
             let LimitsFile { mut edge, core, store } = root.read()?;
+            for warning in root.errors().warnings() {
+                tracing::warn!("{}, {warning}", path.display());
+            }
             edge.limit_loopback &=
                 has_remote_clients || root.table("edge")?.contains("limit_loopback");
             let reserve = Reserve { bytes: store.reserve_bytes, ..Reserve::default() };

@@ -11,7 +11,6 @@
 
 mod errors;
 mod field;
-mod renamed;
 mod render;
 mod section;
 mod table;
@@ -20,7 +19,6 @@ use std::path::{Path, PathBuf};
 
 pub use errors::{ConfigError, ConfigErrors, Diagnostics, LoadError, suggest};
 pub use field::{Field, Kind, Layout, leaves};
-pub use renamed::RENAMED_KEYS;
 pub use render::{example, reference};
 pub use section::{Nested, Section};
 pub use table::{Located, Table};

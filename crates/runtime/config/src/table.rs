@@ -11,7 +11,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
 use crate::field::one_line;
-use crate::{Diagnostics, Field, Kind, renamed, suggest};
+use crate::{Diagnostics, Field, Kind, suggest};
 
 /// A value or section with its line number, for errors that are found after reading.
 #[derive(Clone, Debug)]
@@ -117,16 +117,16 @@ impl<'a> Table<'a> {
     }
 
     pub fn reject_unknown(&self, known: &[&str]) {
-        for key in self.entries.into_iter().flat_map(DeTable::keys) {
-            let name: &str = key.get_ref();
-            if !known.contains(&name) {
-                let hint = renamed::hint(name, known)
-                    .or_else(|| suggest(name, known.iter().copied()))
-                    .unwrap_or_else(|| format!("valid keys are {}", known.join(", ")));
-                let problem = format!("unknown key \"{name}\"{}", self.location());
-                self.errors.add(key.span().start, problem, hint);
-            }
+        for key in self.keys().filter(|key| !known.contains(key)) {
+            self.reject_key(key, known);
         }
+    }
+
+    pub(crate) fn reject_key(&self, key: &str, known: &[&str]) {
+        let line = self.get(key).map_or(self.line, |value| value.span().start);
+        let hint = suggest(key, known.iter().copied())
+            .unwrap_or_else(|| format!("valid keys are {}", known.join(", ")));
+        self.errors.add(line, format!("unknown key \"{key}\"{}", self.location()), hint);
     }
 
     /// Reports an error if the key is absent.
@@ -176,7 +176,7 @@ impl<'a> Table<'a> {
                 Err(error) => self.reject_value(field, value, &error),
             }
         }
-        let Kind::Default(toml) = field.kind else {
+        let (Kind::Default(toml) | Kind::Deprecated(toml)) = field.kind else {
             return T::deserialize(UnitDeserializer::<ValueError>::new()).ok();
         };
         let default = plain_value(toml)
@@ -214,6 +214,14 @@ impl<'a> Table<'a> {
             self.require(field);
         }
         let value = self.get(field.key)?;
+        if matches!(field.kind, Kind::Deprecated(_)) {
+            self.errors.warnings.borrow_mut().push(format!(
+                "line {}: \"{}\"{} is deprecated, and the next release will reject it; remove it",
+                value.span().start,
+                field.key,
+                self.location()
+            ));
+        }
         if let Some((min, max)) = field.range
             && let Ok(number) = f64::deserialize(ValueDeserializer::from(value.clone()))
             && !(min..=max).contains(&number)

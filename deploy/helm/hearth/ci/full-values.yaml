@@ -19,7 +19,7 @@ services:
   compliance:
     bucket: [{ zone: eu, region: eu-west, url: "s3://compliance" }]
 core:
-  config: { limits: { cached_bytes_per_shard: 268435456 } }
+  config: { limits: { voter_rtt_min_ms: 1 } }
   egress: [{ ports: [{ port: 9042 }, { port: 19042 }] }]
   nodeSelector: { pool: chat }
   podLabels: { team: chat }

@@ -145,32 +145,3 @@ fn the_identity_can_come_from_the_command_line() {
         assert_eq!(config.unwrap().common.who.node, "eu-west/edge/pod");
     }
 }
-
-/// Sets the old name in each section of the file `T` that declares the new name, and checks the
-/// error. Returns the number of those sections.
-fn check_renamed_key<T: Section>(old: &str, new: &str) -> usize {
-    let mut sections = 0;
-    for section in config::leaves(T::FIELDS) {
-        let config::Kind::Nested { fields, .. } = section.kind else { continue };
-        if config::leaves(fields).iter().any(|field| field.key == new) {
-            let header = format!("[{}]", section.key);
-            let result = config::parse(&format!("{header}\n{old} = 1"), |root| root.read::<T>());
-            let errors = result.err().expect("the old key is rejected").to_string();
-            let expected = format!("\"{old}\" in {header}; it was renamed to \"{new}\"");
-            assert!(errors.contains(&expected), "{errors}");
-            sections += 1;
-        }
-    }
-    sections
-}
-
-#[test]
-fn every_renamed_key_is_rejected_with_its_new_name_in_every_file() {
-    for (old, new) in config::RENAMED_KEYS {
-        let sections = check_renamed_key::<CoreConfig>(old, new)
-            + check_renamed_key::<EdgeConfig>(old, new)
-            + check_renamed_key::<crate::limits::LimitsFile>(old, new)
-            + check_renamed_key::<crate::services::Services>(old, new);
-        assert!(sections > 0, "no file declares {new}");
-    }
-}
