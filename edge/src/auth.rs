@@ -5,6 +5,7 @@
 mod bots;
 pub(crate) mod erased;
 mod erasure_poll;
+mod follower;
 pub(crate) mod issuers;
 mod revocation_poll;
 mod revocations;
@@ -18,9 +19,12 @@ pub(crate) mod written_lists;
 use std::sync::Arc;
 
 use auth::{Claims, DevIssuer, Verifier};
+use boxed_async::boxed_async;
 use conversation::rights::{self, Action};
 use futures_util::future::join;
+use tokio::time::Instant;
 use wire::command::{Actor, Refusal, UserCommand};
+use wire::service::PolledList;
 use wire::{ConversationId, ConversationKind, ErrorCode, TenantId, UserId};
 
 use crate::client::registry::Registry;
@@ -28,11 +32,12 @@ use crate::client::{Session, TOKEN_WITHDRAWN};
 use crate::env::Env;
 use bots::Bots;
 use erased::ErasedUsers;
+use follower::{Activity, ByTenant};
 use issuers::{Fetch, Issuers};
 use revocations::Revocations;
 use roles::RoleReports;
 use spent_tokens::SpentTokens;
-use suspensions::Suspensions;
+use suspensions::TenantSuspensions;
 use used_tickets::UsedTickets;
 use written_lists::ZonePolls;
 
@@ -48,7 +53,7 @@ pub(crate) struct Auth {
     pub(crate) revocations: Revocations,
     bots: Arc<Bots>,
     roles: Arc<RoleReports>,
-    suspensions: Suspensions,
+    suspensions: ByTenant<TenantSuspensions>,
     zone_polls: ZonePolls,
 }
 
@@ -73,7 +78,7 @@ impl Auth {
             revocations: Revocations::new(),
             bots: Arc::new(Bots::new(env.world.clone(), env.mesh.clone())),
             roles: RoleReports::new(),
-            suspensions: Suspensions::default(),
+            suspensions: ByTenant::default(),
             zone_polls: ZonePolls::default(),
         })
     }
@@ -156,14 +161,14 @@ impl Auth {
 
     /// Closes a newly registered session if its user was suspended after [`Self::check_account`].
     pub(crate) fn recheck_suspension(&self, session: &Session) {
-        if let Some(suspended) = self.suspensions.find(&session.actor.tenant) {
+        if let Some(suspended) = self.suspensions.get(&session.actor.tenant) {
             suspension_poll::end_if_suspended(&suspended, session);
         }
     }
 
     /// Uses the cached list, which the tenant's request has loaded.
     pub(crate) fn is_deactivated(&self, tenant: &TenantId, user: &UserId) -> bool {
-        self.suspensions.find(tenant).is_some_and(|it| it.deactivated.read().contains(user))
+        self.suspensions.get(tenant).is_some_and(|it| it.deactivated.read().contains(user))
     }
 
     /// Rejects a send to the direct conversation with a deactivated user.
@@ -177,7 +182,7 @@ impl Auth {
         // The id is a hash of both users, so it can only be compared with each candidate's.
         let has_deactivated = id.kind == ConversationKind::Direct
             && matches!(command, UserCommand::Send(_))
-            && self.suspensions.find(tenant).is_some_and(|suspended| {
+            && self.suspensions.get(tenant).is_some_and(|suspended| {
                 suspended.deactivated.read().iter().any(|it| id.is_direct_of(tenant, user, it))
             });
         if has_deactivated {
@@ -213,6 +218,34 @@ impl Auth {
     pub(crate) fn evict_expired(&self, now_ms: u64) {
         self.spent_tokens.evict_expired(now_ms);
         self.used_tickets.evict_expired(now_ms);
+    }
+}
+
+/// A tenant whose deny lists this edge follows.
+#[derive(Clone)]
+struct Followed {
+    auth: Arc<Auth>,
+    tenant: TenantId,
+}
+
+impl Followed {
+    fn new(auth: &Arc<Auth>, tenant: &TenantId) -> Self {
+        Self { auth: auth.clone(), tenant: tenant.clone() }
+    }
+
+    fn sessions(&self) -> impl Iterator<Item = Arc<Session>> {
+        self.auth.sessions.all().into_iter().filter(|session| session.actor.tenant == self.tenant)
+    }
+}
+
+#[boxed_async]
+impl Activity for Followed {
+    async fn wait(&self, list: PolledList, due: Instant) -> bool {
+        self.auth.zone_polls.wait(&self.auth.env, &self.tenant, list, due).await
+    }
+
+    fn has_sessions(&self) -> bool {
+        self.sessions().next().is_some()
     }
 }
 

@@ -2,22 +2,23 @@
 //! Users whose erasure can still be cancelled are listed separately. They are only rejected.
 //! In both lists, the subject of the reserved id `all:` represents the whole tenant.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use conversation::visibility::{self, Viewer};
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::change::{Change, Reactors};
 use wire::command::{Amendment, Edit, UserCommand};
 use wire::{Subject, TenantId, UserId};
 
+use super::follower::{ByTenant, Follower, Status};
+
 #[derive(Default)]
 pub(crate) struct ErasedUsers {
-    /// Only tenants of the world file get an entry.
-    tenants: RwLock<HashMap<TenantId, Arc<TenantErasures>>>,
+    tenants: ByTenant<TenantErasures>,
     /// Notified when a user has been added. It has one listener.
     pub(crate) added: Notify,
     generation: AtomicU64,
@@ -30,8 +31,7 @@ pub(super) struct TenantErasures {
     pub(super) pending: RwLock<PendingUsers>,
     /// The position of the next poll.
     pub(super) cursor: Mutex<Option<String>>,
-    pub(super) status: watch::Sender<Status>,
-    is_used: AtomicBool,
+    pub(super) follower: Follower,
     /// The time of the last restore that `subjects` reflects.
     restored_ms: AtomicU64,
     /// For each restore, the time of its backup and its own time.
@@ -54,20 +54,6 @@ impl PendingUsers {
     pub(super) fn is_replaced_by(&self, ver: u64, current_at: Option<Instant>) -> bool {
         ver >= self.ver || current_at > self.received_at
     }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Status {
-    /// No task polls the list.
-    #[default]
-    Idle,
-    /// The first poll has not succeeded yet.
-    Loading,
-    /// The store was restored from a backup, and erasures are being applied to it again.
-    Restoring,
-    /// No live node runs the compliance service, so the list was read from the store.
-    Stored,
-    Current,
 }
 
 fn number(subject: &Subject) -> u128 {
@@ -116,7 +102,10 @@ impl ErasedUsers {
 
     /// Returns whether the tenant's list has been loaded and is being polled.
     pub(crate) fn is_loaded(&self, tenant: &TenantId) -> bool {
-        self.tenants.read().get(tenant).is_some_and(|list| list.status() == Status::Current)
+        self.tenants
+            .read()
+            .get(tenant)
+            .is_some_and(|list| list.follower.status() == Status::Current)
     }
 
     /// Replaces erased users with `erased:` where a command would write their ids into a history.
@@ -171,8 +160,7 @@ impl ErasedUsers {
     }
 
     pub(super) fn of(&self, tenant: &TenantId) -> Arc<TenantErasures> {
-        let known = self.tenants.read().get(tenant).cloned();
-        known.unwrap_or_else(|| self.tenants.write().entry(tenant.clone()).or_default().clone())
+        self.tenants.get_or_insert(tenant)
     }
 }
 
@@ -193,19 +181,6 @@ impl TenantErasures {
 
     pub(super) fn contains(&self, subject: &Subject) -> bool {
         self.subjects.read().contains(&number(subject))
-    }
-
-    pub(super) fn status(&self) -> Status {
-        *self.status.borrow()
-    }
-
-    pub(super) fn mark_used(&self) {
-        self.is_used.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns whether a request has used the list since the previous call.
-    pub(super) fn take_used(&self) -> bool {
-        self.is_used.swap(false, Ordering::Relaxed)
     }
 }
 

@@ -1,14 +1,14 @@
-//! Rejects erased users. The edge polls the compliance service for additions to the list of each
-//! active tenant, so only a tenant's first requests wait for the service.
+//! Rejects erased users. The edge [follows](super::follower) the additions to each tenant's list at
+//! the compliance service.
 //!
-//! Those first requests fail closed. Any one region of the zone can respond from its ledger, so the
-//! loss of another region locks nobody out. If no live node runs the service, any core reads the
-//! list from the store. A loaded list stays in effect while the service is unavailable.
+//! Any one region of the zone can respond from its ledger, so the loss of another region locks
+//! nobody out. If no live node runs the service, any core reads the list from the store.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use http::StatusCode;
 use serde::Deserialize;
@@ -19,26 +19,20 @@ use wire::command::Refusal;
 use wire::service::{CallHead, PolledList, STORED_LISTS};
 use wire::{ConversationId, ErrorCode, NodeRole, Subject, TenantId, UserId};
 
-use super::Auth;
-use super::erased::{PendingUsers, Status, TenantErasures};
+use super::erased::{PendingUsers, TenantErasures};
+use super::follower::{CALL_TIMEOUT, Source, Status, unavailable};
+use super::{Auth, Followed};
 use crate::env::Env;
 use crate::outbox::Close;
 use crate::problem::{erased, internal};
 
 const SERVICE: &str = "compliance";
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const LIST: PolledList = PolledList::Erasures;
 /// Nobody is erased while the service is down, but a region's replica may still be catching up.
 const STORED_INTERVAL: Duration = Duration::from_secs(60);
-/// The interval while requests are waiting for the list.
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// Short enough for a waiting request to outlast a call to a node that has just failed.
-const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-const REQUEST_WAIT: Duration = Duration::from_secs(10);
 /// Maximum time that a starting edge waits for the links that reveal which services run.
 const LINK_WAIT: Duration = Duration::from_secs(3);
 const LINK_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Polling stops for a tenant without requests or sessions during this time.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 const PAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 const RESTORING: Close =
     Close { code: close::GOING_AWAY, reason: "the tenant's data is being restored" };
@@ -83,19 +77,10 @@ impl Auth {
     ) -> Result<(), Refusal> {
         let is_erased = || user.is_some_and(|user| self.erased.rejects_user(tenant, user));
         let list = self.erased.of(tenant);
-        list.mark_used();
-        if !matches!(list.status(), Status::Current | Status::Stored) {
-            let loaded = async {
-                self.start_polling_erasures(tenant, &list).await;
-                let is_decided = |status: &Status| {
-                    matches!(status, Status::Idle | Status::Stored | Status::Current)
-                        || is_erased()
-                        || self.erased.rejects_tenant(tenant)
-                };
-                _ = list.status.subscribe().wait_for(is_decided).await;
-            };
-            Box::pin(timeout(REQUEST_WAIT, loaded)).await.map_err(|_| unavailable())?;
+        if list.follower.touch() == Status::Idle {
+            Box::pin(self.follow_erasures(tenant, &list)).await;
         }
+        list.follower.loaded(LIST, || is_erased() || self.erased.rejects_tenant(tenant)).await?;
         if self.erased.rejects_tenant(tenant) {
             let message = "this tenant has been erased, or is closed for a pending erasure";
             return Err(Refusal::new(ErrorCode::Erased, message));
@@ -130,7 +115,7 @@ impl Auth {
             let call =
                 calls::call(&self.env.world, &self.env.mesh, head, calls::body(Bytes::new()));
             let mut response =
-                timeout(CALL_TIMEOUT, Box::pin(call)).await.map_err(|_| unavailable())??;
+                timeout(CALL_TIMEOUT, Box::pin(call)).await.map_err(|_| unavailable(LIST))??;
             if response.status == StatusCode::NO_CONTENT {
                 return Ok(false);
             }
@@ -172,93 +157,68 @@ impl Auth {
         true
     }
 
-    async fn start_polling_erasures(
-        self: &Arc<Self>,
-        tenant: &TenantId,
-        list: &Arc<TenantErasures>,
-    ) {
+    async fn follow_erasures(self: &Arc<Self>, tenant: &TenantId, list: &Arc<TenantErasures>) {
         while !is_offered(&self.env, tenant) && is_connecting(&self.env) {
             sleep(LINK_POLL_INTERVAL).await;
         }
-        if !is_offered(&self.env, tenant) && self.env.lacks_stored_lists(tenant) {
-            return;
-        }
-        let is_first = list.status.send_if_modified(|status| {
-            let is_idle = *status == Status::Idle;
-            if is_idle {
-                *status = Status::Loading;
-            }
-            is_idle
-        });
-        if is_first {
-            let polling = run(self.clone(), tenant.clone(), list.clone());
-            self.env.tasks.spawn_until_stop("erasures", polling);
+        let has_source = is_offered(&self.env, tenant) || !self.env.lacks_stored_lists(tenant);
+        if has_source && list.follower.claim() {
+            let followed = Followed::new(self, tenant);
+            let list = list.clone();
+            self.env.tasks.spawn_until_stop("erasures", async move {
+                let mut source = Erasures { of: followed.clone(), stored_at: Instant::now() };
+                list.follower.run(LIST, &mut source, &followed).await;
+            });
         }
     }
 }
 
-async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantErasures>) {
-    let sessions = || auth.sessions.all().into_iter().filter(|it| it.actor.tenant == tenant);
-    let mut round = Instant::now();
-    let mut stored_at = Instant::now();
-    loop {
-        let status = list.status();
-        let is_new = matches!(status, Status::Loading | Status::Stored);
-        let polled = if !is_new || is_offered(&auth.env, &tenant) {
-            if status == Status::Stored {
-                // Only the service can detect a restore.
-                list.status.send_replace(Status::Loading);
-            }
-            let mut is_restoring = auth.refresh_erasures(&tenant).await;
-            if status == Status::Restoring && matches!(is_restoring, Ok(false)) {
+struct Erasures {
+    of: Followed,
+    /// When the list was last read from the store.
+    stored_at: Instant,
+}
+
+#[boxed_async]
+impl Source for Erasures {
+    async fn poll(&mut self, status: Status, _starts_round: bool) -> Result<Status, Refusal> {
+        let Followed { auth, tenant } = &self.of;
+        match status {
+            Status::Stored if self.stored_at.elapsed() < STORED_INTERVAL => Ok(Status::Stored),
+            Status::Stored => self.poll_store().await,
+            Status::Idle | Status::Loading if !self.has_service() => self.poll_store().await,
+            Status::Restoring => {
                 // The waiting requests must meet the revocations that the restore has repeated.
-                is_restoring = Ok(!Box::pin(auth.refresh_revocations(&tenant)).await);
+                let has_ended =
+                    !auth.refresh_erasures(tenant).await? && auth.refresh_revocations(tenant).await;
+                Ok(if has_ended { Status::Current } else { Status::Restoring })
             }
-            is_restoring.map(|it| if it { Status::Restoring } else { Status::Current })
-        } else if status == Status::Stored && stored_at.elapsed() < STORED_INTERVAL {
-            Ok(Status::Stored)
-        } else if auth.env.lacks_stored_lists(&tenant) {
-            break;
-        } else {
-            stored_at = Instant::now();
-            *list.cursor.lock() = None;
-            auth.poll_erasures(STORED_LISTS, &tenant, None).await.map(|_| Status::Stored)
-        };
-        match polled {
-            Ok(new) => {
-                if list.status.send_replace(new) != new && new == Status::Restoring {
-                    sessions().for_each(|session| session.outbox.close(RESTORING));
+            Status::Idle | Status::Loading | Status::Current => {
+                if !auth.refresh_erasures(tenant).await? {
+                    return Ok(Status::Current);
                 }
+                // The status comes first, so that a client that reconnects at once has to wait.
+                auth.erased.of(tenant).follower.mark_restoring();
+                self.of.sessions().for_each(|session| session.outbox.close(RESTORING));
+                Ok(Status::Restoring)
             }
-            Err(refusal) => {
-                metrics::counter!("hearth_edge_erasure_poll_failures_total").increment(1);
-                tracing::debug!(%tenant, code = %refusal.code, "failed to poll erasures");
-            }
-        }
-        pause(&auth, &tenant, list.status(), round + IDLE_TIMEOUT).await;
-        if round.elapsed() >= IDLE_TIMEOUT {
-            if sessions().next().is_none() && !list.take_used() {
-                break;
-            }
-            round = Instant::now();
         }
     }
-    list.status.send_replace(Status::Idle);
+
+    fn has_service(&self) -> bool {
+        is_offered(&self.of.auth.env, &self.of.tenant)
+    }
 }
 
-/// Waits until the list may need a poll, or until the round ends.
-async fn pause(auth: &Auth, tenant: &TenantId, status: Status, round_end: Instant) {
-    let interval = if status == Status::Current { POLL_INTERVAL } else { RETRY_INTERVAL };
-    if !matches!(status, Status::Current | Status::Stored) {
-        return sleep(interval).await;
-    }
-    loop {
-        let due = Instant::now() + interval;
-        let is_needed = auth.zone_polls.wait(&auth.env, tenant, PolledList::Erasures, due).await;
-        let has_service_started = status == Status::Stored && is_offered(&auth.env, tenant);
-        if is_needed || has_service_started || due >= round_end {
-            return;
+impl Erasures {
+    async fn poll_store(&mut self) -> Result<Status, Refusal> {
+        let Followed { auth, tenant } = &self.of;
+        if auth.env.lacks_stored_lists(tenant) {
+            return Ok(Status::Idle);
         }
+        self.stored_at = Instant::now();
+        *auth.erased.of(tenant).cursor.lock() = None;
+        auth.poll_erasures(STORED_LISTS, tenant, None).await.map(|_| Status::Stored)
     }
 }
 
@@ -284,9 +244,4 @@ fn is_connecting(env: &Env) -> bool {
     peers.filter(|peer| peer.role != NodeRole::Edge).any(|peer| {
         env.mesh.offers(&peer, SERVICE).is_none_or(|offers| offers && !members.is_alive(&peer))
     })
-}
-
-fn unavailable() -> Refusal {
-    let message = "the tenant's erasures are being loaded or applied; retry later";
-    Refusal::new(ErrorCode::HomeUnavailable, message)
 }

@@ -1,19 +1,17 @@
-//! Rejects revoked tokens. The edge polls any core of the zone for each active tenant, so only a
-//! tenant's first requests wait. Those fail closed. Later, an outage leaves the known revocations in
-//! effect.
+//! Rejects revoked tokens. The edge [follows](super::follower) each tenant's revocations at any core
+//! of the zone.
 
 mod schedule;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use auth::Claims;
+use boxed_async::boxed_async;
 use futures_util::{StreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use shard_client::calls;
 use tasks::clock::unix_ms;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 use wire::client::accounts::TOKEN_TTL_S;
 use wire::command::Refusal;
 use wire::revocation::{
@@ -24,18 +22,12 @@ use wire::service::{CallHead, PolledList, STORED_LISTS};
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use self::schedule::Schedule;
-use super::Auth;
+use super::follower::{CALL_TIMEOUT, Source, Status, unavailable};
 use super::revocations::{Dating, TenantRevocations};
+use super::{Auth, Followed};
 use crate::problem::internal;
 
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The interval while requests are waiting for the list.
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// Short enough for a waiting request to outlast a call to a node that has just failed.
-const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-const REQUEST_WAIT: Duration = Duration::from_secs(10);
-/// A tenant without requests or sessions during this many polls is evicted.
-const POLLS_PER_ROUND: usize = 150;
+const LIST: PolledList = PolledList::Revocations;
 /// Covers all partitions, because each read waits for two timeouts in a region that is cut off.
 const CONCURRENT_READS: usize = 64;
 /// The size of the largest part of a table plus the JSON separators.
@@ -147,77 +139,46 @@ impl Auth {
         self: &Arc<Self>,
         tenant: &TenantId,
     ) -> Result<(), Refusal> {
-        let list = self.follow_revocations(tenant);
-        if *list.is_loaded.borrow() {
-            return Ok(());
-        }
-        let mut is_loaded = list.is_loaded.subscribe();
-        let loaded = async { _ = is_loaded.wait_for(|is_loaded| *is_loaded).await };
-        Box::pin(timeout(REQUEST_WAIT, loaded)).await.map_err(|_| {
-            let message = "the tenant's revoked tokens are being loaded; retry later";
-            Refusal::new(ErrorCode::HomeUnavailable, message)
-        })
+        self.follow_revocations(tenant).follower.loaded(LIST, || false).await
     }
 
     /// Reads all revocations of a tenant now. Returns whether that succeeded.
     pub(super) async fn refresh_revocations(self: &Arc<Self>, tenant: &TenantId) -> bool {
         let list = self.follow_revocations(tenant);
-        self.env.lacks_stored_lists(tenant)
-            || poll(self, tenant, &list, &mut Schedule::default()).await
+        poll(self, tenant, &list, &mut Schedule::default()).await
     }
 
     fn follow_revocations(self: &Arc<Self>, tenant: &TenantId) -> Arc<TenantRevocations> {
-        if let Some(list) = self.revocations.tenants.read().get(tenant) {
-            // Under the lock, so that the list cannot be evicted before the request has used it.
-            list.is_used.store(true, Ordering::Relaxed);
-            return list.clone();
+        let list = self.revocations.tenants.get_or_insert(tenant);
+        if list.follower.claim() {
+            let followed = Followed::new(self, tenant);
+            let list = list.clone();
+            self.env.tasks.spawn_until_stop("revocations", async move {
+                let schedule = Schedule::default();
+                let mut source = Revoked { of: followed.clone(), list: list.clone(), schedule };
+                list.follower.run(LIST, &mut source, &followed).await;
+            });
         }
-        let start = || {
-            let list = Arc::<TenantRevocations>::default();
-            let polling = run(self.clone(), tenant.clone(), list.clone());
-            self.env.tasks.spawn_until_stop("revocations", polling);
-            list
-        };
-        self.revocations.tenants.write().entry(tenant.clone()).or_insert_with(start).clone()
-    }
-
-    fn evict_revocations_if_idle(&self, tenant: &TenantId, list: &TenantRevocations) -> bool {
-        if self.sessions.all().iter().any(|session| session.actor.tenant == *tenant) {
-            return false;
-        }
-        let mut tenants = self.revocations.tenants.write();
-        !list.is_used.swap(false, Ordering::Relaxed) && tenants.remove(tenant).is_some()
+        list
     }
 }
 
-async fn run(auth: Arc<Auth>, tenant: TenantId, list: Arc<TenantRevocations>) {
-    let mut schedule = Schedule::default();
-    loop {
-        let mut is_needed = true;
-        for _ in 0..POLLS_PER_ROUND {
-            let next_at = Instant::now() + POLL_INTERVAL;
-            if !is_needed
-                || auth.env.lacks_stored_lists(&tenant)
-                || poll(&auth, &tenant, &list, &mut schedule).await
-            {
-                list.is_loaded.send_replace(true);
-            } else {
-                metrics::counter!("hearth_edge_revocation_poll_failures_total").increment(1);
-                tracing::debug!(%tenant, "failed to poll revoked tokens");
-            }
-            let is_loaded = *list.is_loaded.borrow();
-            if is_loaded {
-                is_needed = auth
-                    .zone_polls
-                    .wait(&auth.env, &tenant, PolledList::Revocations, next_at)
-                    .await;
-            } else {
-                sleep(RETRY_INTERVAL).await;
-            }
-        }
-        if auth.evict_revocations_if_idle(&tenant, &list) {
-            return;
-        }
+struct Revoked {
+    of: Followed,
+    list: Arc<TenantRevocations>,
+    schedule: Schedule,
+}
+
+#[boxed_async]
+impl Source for Revoked {
+    async fn poll(&mut self, _: Status, _starts_round: bool) -> Result<Status, Refusal> {
+        let Followed { auth, tenant } = &self.of;
+        let is_current = poll(auth, tenant, &self.list, &mut self.schedule).await;
+        if is_current { Ok(Status::Current) } else { Err(unavailable(LIST)) }
+    }
+
+    fn clear(&self) {
+        self.list.clear();
     }
 }
 
@@ -228,6 +189,9 @@ async fn poll(
     list: &TenantRevocations,
     schedule: &mut Schedule,
 ) -> bool {
+    if auth.env.lacks_stored_lists(tenant) {
+        return true;
+    }
     let head = CallHead::new(STORED_LISTS, VERSIONS_OPERATION, tenant.clone());
     let Some(versions) = fetch::<Versions>(auth, head).await else { return false };
     let mut reads = Vec::new();

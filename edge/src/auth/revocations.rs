@@ -4,24 +4,23 @@
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use auth::{Claims, TokenKind};
 use lru::LruCache;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{Notify, watch};
+use tokio::sync::Notify;
 use wire::revocation::{Cutoffs, Postdated, add_postdated};
 use wire::{Subject, TenantId, UserId};
 
 use super::erased::ErasedUsers;
+use super::follower::{ByTenant, Follower};
 
 const POSTDATED_USERS_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");
 /// A token may be this much further ahead than the user's earlier ones, and still count as new.
 const LEAD_TOLERANCE_MS: u64 = 5_000;
 
 pub(crate) struct Revocations {
-    /// Each entry has a task that polls it.
-    pub(super) tenants: RwLock<HashMap<TenantId, Arc<TenantRevocations>>>,
+    pub(super) tenants: ByTenant<TenantRevocations>,
     /// Notified when a poll has raised a cutoff. It has one listener.
     pub(crate) raised: Notify,
     /// The postdated tokens that this edge has seen. It publishes those that a revocation concerns.
@@ -31,14 +30,13 @@ pub(crate) struct Revocations {
 #[derive(Default)]
 pub(super) struct TenantRevocations {
     users: RwLock<HashMap<Subject, Arc<Cutoffs>>>,
-    pub(super) is_loaded: watch::Sender<bool>,
-    pub(super) is_used: AtomicBool,
+    pub(super) follower: Follower,
 }
 
 impl Revocations {
     pub(super) fn new() -> Self {
         Self {
-            tenants: RwLock::default(),
+            tenants: ByTenant::default(),
             raised: Notify::new(),
             postdated: Mutex::new(LruCache::sparse(POSTDATED_USERS_MAX)),
         }
@@ -56,7 +54,7 @@ impl Revocations {
 
     /// Applies a stored revocation ahead of the next poll. An inactive tenant's first poll has it.
     pub(crate) fn insert(&self, tenant: &TenantId, new: Cutoffs) {
-        if let Some(list) = self.tenants.read().get(tenant) {
+        if let Some(list) = self.tenants.get(tenant) {
             list.merge(new);
         }
     }
@@ -143,6 +141,10 @@ pub(crate) enum Dating {
 }
 
 impl TenantRevocations {
+    pub(super) fn clear(&self) {
+        *self.users.write() = HashMap::new();
+    }
+
     /// Returns whether a cutoff has risen. None ever falls, so a stale response revives no token.
     pub(super) fn merge(&self, new: Cutoffs) -> bool {
         let mut users = self.users.write();
@@ -166,7 +168,7 @@ mod tests {
     fn an_erasure_drops_only_that_users_cutoffs() {
         let (revocations, erased) = (Revocations::new(), ErasedUsers::default());
         let tenant = TenantId::new("demo").unwrap();
-        revocations.tenants.write().insert(tenant.clone(), Arc::default());
+        revocations.tenants.get_or_insert(&tenant);
         let users = ["ann", "bob"].map(|name| UserId::new(name).unwrap());
         for user in &users {
             let revocation = TokenRevocation::new(Subject::of(&tenant, user), None, 1);

@@ -1,12 +1,10 @@
-//! Rejects suspended users. The edge polls the moderation service for the suspension list of each
-//! active tenant and keeps it in memory. Only a tenant's first requests wait for the list.
-//!
-//! While the service is unavailable, the last list stays in effect. An edge that has none loads it
-//! from any core, and admits nobody until then.
+//! Rejects suspended users. The edge [follows](super::follower) each tenant's list at the moderation
+//! service. If that is unavailable, any core serves the first copy from the store.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use bytes::Bytes;
 use http::StatusCode;
 use shard_client::calls;
@@ -16,26 +14,22 @@ use wire::change::StreamPosition;
 use wire::client::close;
 use wire::command::Refusal;
 use wire::service::{CallHead, PolledList, STORED_LISTS};
-use wire::{ErrorCode, Part, TenantId, UserId};
+use wire::{Part, TenantId, UserId};
 
-use super::Auth;
+use super::follower::{Source, Status, report};
 use super::suspensions::{List, Suspension, TenantSuspensions};
+use super::{Auth, Followed};
 use crate::client::Session;
 use crate::outbox::Close;
 use crate::outbox::frame::{self, Echo};
 use crate::problem::internal;
 
 const SERVICE: &str = "moderation";
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const LIST: PolledList = PolledList::Suspensions;
+/// Timeout for a call that updates a loaded list.
 const POLL_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a tenant's first requests wait for the list.
-const REQUEST_WAIT: Duration = Duration::from_secs(10);
-const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeout for a call for which a request waits.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
-/// Each round starts with an unconditional read, because a writer may have crashed before it
-/// updated the version. A tenant without requests or sessions during a round is evicted.
-const POLLS_PER_ROUND: usize = 150;
 /// The size of a full part plus the JSON separators.
 const LIST_BYTES_MAX: usize = 17 * 1024 * 1024;
 const SUSPENDED: Close = Close { code: close::SESSION_MOVED, reason: "the user is suspended" };
@@ -49,34 +43,9 @@ pub(super) async fn check(
     tenant: &TenantId,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    let suspended = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
-    if !suspended.first_poll.initialized() {
-        let loaded = suspended.first_poll.get_or_init(|| load(auth, tenant, &suspended));
-        if Box::pin(tokio::time::timeout(REQUEST_WAIT, loaded)).await.is_err() {
-            let message = "the tenant's suspensions are being loaded; retry later";
-            return Err(Refusal::new(ErrorCode::HomeUnavailable, message));
-        }
-    }
+    let suspended = follow(auth, tenant);
+    suspended.follower.loaded(LIST, || false).await?;
     suspended.check(tenant, user, unix_ms())
-}
-
-/// Retries until a tenant's first list is loaded.
-async fn load(auth: &Auth, tenant: &TenantId, suspended: &TenantSuspensions) {
-    let from = |service: &'static str| {
-        Box::pin(poll(auth, service, tenant, suspended, None, FIRST_TIMEOUT))
-    };
-    loop {
-        if calls::is_offered(&auth.env.mesh, SERVICE) && from(SERVICE).await {
-            return;
-        }
-        if auth.env.lacks_stored_lists(tenant) {
-            return;
-        }
-        if from(STORED_LISTS).await {
-            return;
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
 }
 
 /// Like [`check`], but first fetches the list if it has changed since the last poll.
@@ -85,7 +54,7 @@ pub(super) async fn check_now(
     tenant: &TenantId,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    let cached = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
+    let cached = follow(auth, tenant);
     if calls::is_offered(&auth.env.mesh, SERVICE) {
         let fetch = fetch(auth, SERVICE, tenant, Some(cached.list()), FIRST_TIMEOUT);
         // The list is not cached here, because it could overwrite the result of a later poll.
@@ -98,60 +67,78 @@ pub(super) async fn check_now(
 
 /// After a failure, or if a concurrent poll stores an older list, the next poll corrects it.
 pub(super) async fn refresh(auth: &Arc<Auth>, tenant: &TenantId) {
-    let cached = auth.suspensions.find(tenant).unwrap_or_else(|| start_polling(auth, tenant));
-    Box::pin(poll(auth, STORED_LISTS, tenant, &cached, None, FIRST_TIMEOUT)).await;
+    let source = Suspensions::new(Followed::new(auth, tenant), follow(auth, tenant));
+    source.try_update(STORED_LISTS).await;
 }
 
-fn start_polling(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
-    auth.suspensions.add(tenant, |suspended| {
-        auth.env
-            .tasks
-            .spawn_until_stop("suspensions", run(auth.clone(), tenant.clone(), suspended));
-    })
+fn follow(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
+    let cached = auth.suspensions.get_or_insert(tenant);
+    if cached.follower.claim() {
+        let followed = Followed::new(auth, tenant);
+        let cached = cached.clone();
+        auth.env.tasks.spawn_until_stop("suspensions", async move {
+            let mut source = Suspensions::new(followed.clone(), cached.clone());
+            cached.follower.run(LIST, &mut source, &followed).await;
+        });
+    }
+    cached
 }
 
-async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions>) {
-    loop {
-        for attempt in 0..POLLS_PER_ROUND {
-            let due = tokio::time::Instant::now() + POLL_INTERVAL;
-            let is_needed =
-                auth.zone_polls.wait(&auth.env, &tenant, PolledList::Suspensions, due).await;
-            if (is_needed || attempt == 0) && calls::is_offered(&auth.env.mesh, SERVICE) {
-                let known = (attempt > 0).then(|| suspended.list());
-                let polled = poll(&auth, SERVICE, &tenant, &suspended, known, POLL_TIMEOUT);
-                if Box::pin(polled).await {
-                    // A request may already have set it.
-                    _ = suspended.first_poll.set(());
-                }
+struct Suspensions {
+    of: Followed,
+    cached: Arc<TenantSuspensions>,
+    /// Alternates between attempts at the first load, which may meet a hung node or a slow link.
+    is_patient: bool,
+}
+
+#[boxed_async]
+impl Source for Suspensions {
+    async fn poll(&mut self, status: Status, starts_round: bool) -> Result<Status, Refusal> {
+        let env = &self.of.auth.env;
+        let is_offered = calls::is_offered(&env.mesh, SERVICE);
+        if status == Status::Loading {
+            let is_loaded = is_offered && self.try_update(SERVICE).await;
+            if !is_loaded && !env.lacks_stored_lists(&self.of.tenant) {
+                let timeout = if self.is_patient { POLL_TIMEOUT } else { FIRST_TIMEOUT };
+                self.is_patient = !self.is_patient;
+                self.update(STORED_LISTS, None, timeout).await?;
             }
+        } else if is_offered {
+            let known = (!starts_round).then(|| self.cached.list());
+            self.update(SERVICE, known, POLL_TIMEOUT).await?;
         }
-        let has_session = auth.sessions.all().iter().any(|it| it.actor.tenant == tenant);
-        if !has_session && auth.suspensions.evict_if_unused(&tenant) {
-            return;
-        }
+        Ok(Status::Current)
+    }
+
+    fn clear(&self) {
+        self.cached.replace(List::default());
     }
 }
 
-/// Returns whether the poll succeeded.
-async fn poll(
-    auth: &Auth,
-    service: &str,
-    tenant: &TenantId,
-    suspended: &TenantSuspensions,
-    known: Option<List>,
-    timeout: Duration,
-) -> bool {
-    let Ok(fetched) = fetch(auth, service, tenant, known, timeout).await else {
-        metrics::counter!("hearth_edge_suspension_poll_failures_total").increment(1);
-        tracing::debug!(%tenant, "failed to poll suspensions, keeping the previous list");
-        return false;
-    };
-    if fetched.is_some_and(|list| suspended.replace(list)) {
-        let sessions = auth.sessions.all();
-        let tenant_sessions = sessions.iter().filter(|session| session.actor.tenant == *tenant);
-        tenant_sessions.for_each(|session| end_if_suspended(suspended, session));
+#[boxed_async]
+impl Suspensions {
+    fn new(of: Followed, cached: Arc<TenantSuspensions>) -> Self {
+        Self { of, cached, is_patient: false }
     }
-    true
+
+    /// Fetches the whole list for a waiting request. Returns whether that succeeded.
+    async fn try_update(&self, service: &str) -> bool {
+        self.update(service, None, FIRST_TIMEOUT).await.inspect_err(|it| report(LIST, it)).is_ok()
+    }
+
+    /// Fetches the list, and closes the sessions of the users in it.
+    async fn update(
+        &self,
+        service: &str,
+        known: Option<List>,
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        let fetched = fetch(&self.of.auth, service, &self.of.tenant, known, timeout).await?;
+        if fetched.is_some_and(|list| self.cached.replace(list)) {
+            self.of.sessions().for_each(|session| end_if_suspended(&self.cached, &session));
+        }
+        Ok(())
+    }
 }
 
 /// Closes the session of a suspended user. A closing session reads no more frames, so sends need no

@@ -1,28 +1,21 @@
 //! The cached suspension list of each tenant.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::HashSet;
 
 use parking_lot::RwLock;
 use serde::Deserialize;
 use shard_client::table_copy::TableCopy;
-use tokio::sync::OnceCell;
 use wire::command::Refusal;
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
-/// Each entry has a task that polls it.
-#[derive(Default)]
-pub(crate) struct Suspensions(RwLock<HashMap<TenantId, Arc<TenantSuspensions>>>);
+use super::follower::Follower;
 
 #[derive(Default)]
 pub(super) struct TenantSuspensions {
     list: RwLock<List>,
     /// The deactivated users of that list.
     pub(super) deactivated: RwLock<HashSet<UserId>>,
-    /// Set when a list has been loaded.
-    pub(super) first_poll: OnceCell<()>,
-    is_used: AtomicBool,
+    pub(super) follower: Follower,
 }
 
 /// Cheap to clone.
@@ -38,40 +31,6 @@ pub(super) struct Suspension {
     until_ms: Option<u64>,
     #[serde(default)]
     deactivated: bool,
-}
-
-impl Suspensions {
-    /// Looks up a tenant and marks it as used.
-    pub(super) fn find(&self, tenant: &TenantId) -> Option<Arc<TenantSuspensions>> {
-        let tenants = self.0.read();
-        let suspended = tenants.get(tenant)?;
-        suspended.is_used.store(true, Ordering::Relaxed);
-        Some(suspended.clone())
-    }
-
-    /// Adds a tenant and calls `start`, unless a concurrent request has already added it.
-    pub(super) fn add(
-        &self,
-        tenant: &TenantId,
-        start: impl FnOnce(Arc<TenantSuspensions>),
-    ) -> Arc<TenantSuspensions> {
-        let mut tenants = self.0.write();
-        let suspended = tenants.entry(tenant.clone()).or_insert_with(|| {
-            let suspended = Arc::<TenantSuspensions>::default();
-            start(suspended.clone());
-            suspended
-        });
-        suspended.clone()
-    }
-
-    /// Removes a tenant that has not been used since the previous call. Returns whether it was
-    /// removed.
-    pub(super) fn evict_if_unused(&self, tenant: &TenantId) -> bool {
-        let mut tenants = self.0.write();
-        let is_used =
-            tenants.get(tenant).is_some_and(|it| it.is_used.swap(false, Ordering::Relaxed));
-        !is_used && tenants.remove(tenant).is_some()
-    }
 }
 
 impl TenantSuspensions {

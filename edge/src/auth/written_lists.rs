@@ -16,13 +16,13 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use wire::service::{CallHead, PolledList, STORED_LISTS, WRITTEN_LISTS, WrittenLists};
 use wire::{TenantId, ZoneId};
 
+use super::follower::CALL_TIMEOUT;
 use crate::env::Env;
 
 /// Half the interval of a list, because its first entry needs both polls to arrive.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time after its request for which a response is valid.
 const AGE_MAX: Duration = Duration::from_secs(2);
-const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const REPLY_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Each entry has a task that polls it.

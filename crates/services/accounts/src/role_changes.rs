@@ -3,14 +3,17 @@
 //! the change was made.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
+use service::jobs::{self, Job, Next};
 use service::staff::Staff;
 use service::{ServiceContext, Table};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
+use tokio::sync::Notify;
 use wire::command::Refusal;
 use wire::revocation::{AccountScope, TokenRevocation};
 use wire::{Subject, UserId, ZoneId};
@@ -22,6 +25,7 @@ const TABLE: &str = "accounts/role-changes";
 /// The request that stored an intent has either changed the roles or failed after this time.
 const INTENT_MS: u64 = 120_000;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this many failures, the recovery waits for the next change of the live nodes.
 const RECOVERY_TRIES: usize = 10;
 const RECOVERY_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
@@ -34,44 +38,57 @@ struct Intent {
 /// Completes interrupted role changes when this node starts, and whenever the live nodes change.
 pub(crate) async fn recover(context: ServiceContext) {
     let mut membership = context.membership();
-    loop {
-        let known = membership.borrow().clone();
-        recover_tenants(&context).await;
-        tokio::time::sleep(RECOVERY_INTERVAL_MIN).await;
-        if membership.wait_for(|current| *current != known).await.is_err() {
-            return;
+    let mut known = membership.borrow().clone();
+    let changed = Arc::new(Notify::new());
+    let recovery =
+        jobs::repeat(Recovery { context, tries: 0 }, Next::After(Duration::ZERO), changed.clone());
+    let watch = async {
+        while let Ok(new) = membership.wait_for(|it| *it != known).await.map(|it| it.clone()) {
+            known = new;
+            changed.notify_one();
+            tokio::time::sleep(RECOVERY_INTERVAL_MIN).await;
         }
-    }
+    };
+    tokio::join!(recovery, watch);
 }
 
-async fn recover_tenants(context: &ServiceContext) {
-    let world = &context.world;
-    let mut zones: BTreeSet<ZoneId> = world
-        .tenants_with_accounts()
-        .iter()
-        .filter_map(|it| Some(world.tenancy(it)?.zone))
-        .collect();
-    zones.retain(|zone| world.zones_of(context.node.region).any(|it| it.id == *zone));
-    for zone in zones {
-        let mut tenants =
-            retry(|| context.tenants_with_table(zone, TABLE)).await.unwrap_or_default();
-        tenants.retain(|tenant| world.has_accounts(tenant));
-        for tenant in &tenants {
-            let accounts = Accounts { context, tenant };
-            retry(|| accounts.complete_role_changes()).await;
-        }
-    }
+struct Recovery {
+    context: ServiceContext,
+    tries: usize,
 }
 
-async fn retry<T, F: Future<Output = Result<T, Refusal>>>(attempt: impl Fn() -> F) -> Option<T> {
-    let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
-    for _ in 0..RECOVERY_TRIES {
-        match attempt().await {
-            Err(refusal) if refusal.code.is_retryable() => backoff.pause().await,
-            outcome => return outcome.ok(),
+#[boxed_async]
+impl Job for Recovery {
+    async fn run(&mut self) -> Next {
+        let context = &self.context;
+        let world = &context.world;
+        let mut zones: BTreeSet<ZoneId> = world
+            .tenants_with_accounts()
+            .iter()
+            .filter_map(|it| Some(world.tenancy(it)?.zone))
+            .collect();
+        zones.retain(|zone| world.zones_of(context.node.region).any(|it| it.id == *zone));
+        let mut errors = Vec::new();
+        for zone in zones {
+            let listed = context.tenants_with_table(zone, TABLE).await;
+            for tenant in listed.iter().flatten() {
+                if world.has_accounts(tenant) {
+                    errors.extend(Accounts { context, tenant }.complete_role_changes().await.err());
+                }
+            }
+            errors.extend(listed.err());
         }
+        self.tries += 1;
+        if self.tries < RECOVERY_TRIES && errors.iter().any(|it| it.code.is_retryable()) {
+            return Next::Retry;
+        }
+        self.tries = 0;
+        Next::Idle
     }
-    None
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(Duration::from_millis(500), Duration::from_secs(10))
+    }
 }
 
 #[boxed_async]

@@ -6,6 +6,7 @@
 //! | [`context`] | access to the node's world, its store and the owners of conversations |
 //! | [`table`] | durable key-value state, stored in a shard log of the tenant's zone |
 //! | [`cache`] | a short-lived in-memory cache of that state |
+//! | [`jobs`] | runs deferred work |
 //! | [`journal`] | a list of entries that spans several tables |
 //! | [`audit`] | a tenant's audit log |
 //! | [`decisions`] | the decisions that a restore must not undo |
@@ -45,6 +46,7 @@ pub mod egress;
 pub mod erasure_grace;
 pub mod forget;
 pub mod groups;
+pub mod jobs;
 pub mod journal;
 pub mod known_urls;
 pub mod legal_holds;

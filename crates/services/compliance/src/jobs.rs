@@ -1,8 +1,7 @@
-//! Runs each tenant's background jobs. A job runs where the log of its table is consumed, so it
-//! follows takeovers and needs no polling. Two nodes may briefly run the same job, and a run may be
-//! dropped at any await point, so every step must be idempotent.
+//! Decides which writes wake each tenant's [jobs](service::jobs). A job runs where the log of its
+//! table is consumed, so it follows takeovers and needs no polling.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +9,8 @@ use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::StreamExt as _;
 use futures_util::future::{BoxFuture, join_all};
-use parking_lot::Mutex;
+use service::jobs::{BACKOFF, Next, Scheduler};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
-use tasks::Backoff;
-use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 use topology::World;
 use wire::command::Refusal;
@@ -25,7 +22,6 @@ use crate::{Shared, zone_scan};
 pub(crate) const RETENTION_TABLE: &str = "retention";
 /// The key in the zone's table that names the last tenant to write its [`RETENTION_TABLE`].
 const RETENTION_KEY: &str = "retention/written";
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(5));
 
 /// The result of one run: the delay until the next, or `None` to wait for a write to the table. A
 /// failed run is retried with a backoff.
@@ -42,17 +38,33 @@ impl Job {
     fn watches(&self, table: &str) -> bool {
         table == self.table || (self.table.ends_with('/') && table.starts_with(self.table))
     }
+}
 
-    async fn repeat(&self, shared: Arc<Shared>, tenant: TenantId, written: Arc<Notify>) {
-        wait_for_tenant(&shared.context.world, &tenant).await;
-        let mut delay = None;
-        loop {
-            match delay {
-                Some(delay) => drop(tokio::time::timeout(delay, written.notified()).await),
-                None => written.notified().await,
+struct TenantJob {
+    job: &'static Job,
+    shared: Arc<Shared>,
+    tenant: TenantId,
+    /// Whether this node has had the tenant in its world.
+    is_known: bool,
+}
+
+#[boxed_async]
+impl service::jobs::Job for TenantJob {
+    async fn run(&mut self) -> Next {
+        let world = &self.shared.context.world;
+        if !self.is_known {
+            wait_for_tenant(world, &self.tenant).await;
+            self.is_known = true;
+        } else if world.tenancy(&self.tenant).is_none() {
+            // The tenant has been removed.
+            return Next::Idle;
+        }
+        match (self.job.run)(self.shared.clone(), self.tenant.clone()).await {
+            Ok(delay) => delay.map_or(Next::Idle, Next::After),
+            Err(error) => {
+                report(self.job.table, &self.tenant, &error);
+                Next::Retry
             }
-            let run = || (self.run)(shared.clone(), tenant.clone());
-            delay = retry(&shared, self.table, &tenant, run).await.flatten();
         }
     }
 }
@@ -95,7 +107,7 @@ pub(crate) fn report(job: &'static str, tenant: &TenantId, error: &Refusal) {
 }
 
 /// Runs the jobs of one shard during one term.
-pub(crate) struct Scheduler {
+pub(crate) struct JobConsumer {
     runs: Arc<Runs>,
     resuming: Option<AbortOnDropHandle<()>>,
 }
@@ -104,31 +116,25 @@ struct Runs {
     shared: Arc<Shared>,
     jobs: &'static [Job],
     /// Keyed by tenant and index into `jobs`.
-    running: Mutex<HashMap<(TenantId, usize), Running>>,
+    scheduler: Scheduler<(TenantId, usize)>,
 }
 
-struct Running {
-    written: Arc<Notify>,
-    _task: AbortOnDropHandle<()>,
-}
-
-impl Scheduler {
+impl JobConsumer {
     pub(crate) fn new(shared: Arc<Shared>, jobs: &'static [Job]) -> Self {
-        Self { runs: Arc::new(Runs { shared, jobs, running: Mutex::default() }), resuming: None }
+        let scheduler = Scheduler::new(&shared.context.tasks, "compliance job");
+        Self { runs: Arc::new(Runs { shared, jobs, scheduler }), resuming: None }
     }
 }
 
 impl Runs {
     fn wake(&self, tenant: &TenantId, is_due: impl Fn(&Job) -> bool) {
-        let mut all = self.running.lock();
         for (index, job) in self.jobs.iter().enumerate().filter(|(_, job)| is_due(job)) {
-            let running = all.entry((tenant.clone(), index)).or_insert_with(|| {
-                let written = Arc::new(Notify::new());
-                let task = job.repeat(self.shared.clone(), tenant.clone(), written.clone());
-                let task = self.shared.context.tasks.spawn_until_stop("compliance job", task);
-                Running { written, _task: AbortOnDropHandle::new(task) }
+            self.scheduler.wake((tenant.clone(), index), || TenantJob {
+                job,
+                shared: self.shared.clone(),
+                tenant: tenant.clone(),
+                is_known: false,
             });
-            running.written.notify_one();
         }
     }
 
@@ -187,7 +193,7 @@ async fn forward(
 }
 
 #[boxed_async]
-impl Consumer for Scheduler {
+impl Consumer for JobConsumer {
     fn name(&self) -> &'static str {
         "compliance"
     }

@@ -19,6 +19,7 @@ mod holds;
 pub mod inventory;
 mod jobs;
 pub mod ledger_mirror;
+mod mutants;
 mod purge;
 mod replay;
 pub mod residency;
@@ -46,7 +47,7 @@ use wire::{ErrorCode, TenantId};
 
 pub use crate::erasure::{parse_time, stored_lists};
 pub use crate::erasure_queue::is_tenant_erased;
-use crate::jobs::{Job, Scheduler};
+use crate::jobs::{Job, JobConsumer};
 pub use crate::verify::{VerifyError, verify};
 pub use crate::zone_scan::stored_conversations;
 
@@ -188,7 +189,7 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let service = service.consumer(move || erasure::LateMentions(checking.clone()));
     let copying = shared.clone();
     let service = service.consumer(move || holds::consumer::Copier::new(copying.clone()));
-    Ok(service.consumer(move || Scheduler::new(shared.clone(), JOBS)))
+    Ok(service.consumer(move || JobConsumer::new(shared.clone(), JOBS)))
 }
 
 /// Starts the service with erasure and retention as its only jobs, and with all objects in
@@ -200,5 +201,5 @@ pub fn start_for_simulation(context: ServiceContext, storage: &Arc<objects::Stor
     let shared = Shared::new(context, Config::default(), archives, ledgers);
     startup::start(&shared);
     let service = Service::new().handler(api::Api(shared.clone()));
-    service.consumer(move || Scheduler::new(shared.clone(), &[erasure::JOB, retention::JOB]))
+    service.consumer(move || JobConsumer::new(shared.clone(), &[erasure::JOB, retention::JOB]))
 }

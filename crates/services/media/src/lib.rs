@@ -49,7 +49,7 @@ pub use storage::{AREAS, due_marker};
 pub async fn start(context: ServiceContext, config: Config) -> Result<Service, StartError> {
     let shared = shared::Shared::new(context, config);
     let shared = Arc::new(shared.map_err(StartError)?);
-    shared.context.tasks.spawn_until_stop("media sweeper", sweeper::run(shared.clone()));
+    sweeper::start(&shared);
     shared.context.tasks.spawn_until_stop("media repair", repair::run(shared.clone()));
     let api = api::Api(shared.clone());
     Ok(Service::new().consumer(move || consumer::References(shared.clone())).handler(api))

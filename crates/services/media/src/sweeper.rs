@@ -8,10 +8,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use objects::{Storage, failed};
+use service::jobs::{self, Job, Next};
 use topology::world::Tenant;
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
@@ -24,15 +26,27 @@ use crate::storage::{COPIES, DUE_MARKERS, SCAN_MARKERS};
 
 pub(crate) const CONCURRENT_REVIEWS_MAX: usize = 8;
 
-pub(crate) async fn run(shared: Arc<Shared>) {
-    loop {
-        tokio::time::sleep(Duration::from_secs(shared.config.sweep_interval_s.into())).await;
-        shared.bandwidth.evict_expired(std::time::Instant::now());
-        for tenant in &tenants_with_media(&shared).await {
-            if let Err(error) = sweep(&shared, tenant).await {
+pub(crate) fn start(shared: &Arc<Shared>) {
+    let interval = Duration::from_secs(shared.config.sweep_interval_s.into());
+    let sweeper = Sweeper { shared: shared.clone(), interval };
+    jobs::sweep(&shared.context.tasks, "media sweeper", interval, sweeper);
+}
+
+struct Sweeper {
+    shared: Arc<Shared>,
+    interval: Duration,
+}
+
+#[boxed_async]
+impl Job for Sweeper {
+    async fn run(&mut self) -> Next {
+        self.shared.bandwidth.evict_expired(std::time::Instant::now());
+        for tenant in &tenants_with_media(&self.shared).await {
+            if let Err(error) = sweep(&self.shared, tenant).await {
                 tracing::warn!(%error, tenant = %tenant.id, "media sweep failed, retrying in the next sweep");
             }
         }
+        Next::After(self.interval)
     }
 }
 

@@ -9,6 +9,7 @@ use data_encoding::HEXLOWER;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom as _;
+use service::jobs::{Job, Next, repeat};
 use sha2::{Digest as _, Sha256};
 use tasks::Backoff;
 use tokio::sync::Notify;
@@ -26,7 +27,7 @@ const CONCURRENT_COPIES_MAX: usize = 32;
 #[derive(Default)]
 pub(crate) struct Unmirrored {
     tenants: Mutex<BTreeSet<TenantId>>,
-    added: Notify,
+    added: Arc<Notify>,
 }
 
 pub(super) async fn add(
@@ -50,26 +51,32 @@ pub(crate) fn resume(shared: &Shared, tenants: &[TenantId]) {
 }
 
 pub(super) fn start(shared: &Arc<Shared>) {
-    shared.context.tasks.spawn_until_stop("ledger mirror", run(shared.clone()));
+    let retries = repeat(Retries(shared.clone()), Next::Idle, shared.unmirrored.added.clone());
+    shared.context.tasks.spawn_until_stop("ledger mirror", retries);
 }
 
-async fn run(shared: Arc<Shared>) {
-    let Unmirrored { tenants, added } = &shared.unmirrored;
-    loop {
-        let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
-        while !tenants.lock().is_empty() {
-            backoff.pause().await;
-            let due = std::mem::take(&mut *tenants.lock());
-            for tenant in due {
-                if shared.context.world.tenancy(&tenant).is_some()
-                    && let Err(error) = copy_all(&shared, &tenant).await
-                {
-                    jobs::report("erasure-ledger", &tenant, &error);
-                    tenants.lock().insert(tenant);
-                }
+struct Retries(Arc<Shared>);
+
+#[boxed_async]
+impl Job for Retries {
+    async fn run(&mut self) -> Next {
+        let shared = &self.0;
+        let mut next = Next::Idle;
+        let due = std::mem::take(&mut *shared.unmirrored.tenants.lock());
+        for tenant in due {
+            if shared.context.world.tenancy(&tenant).is_some()
+                && let Err(error) = copy_all(shared, &tenant).await
+            {
+                jobs::report("erasure-ledger", &tenant, &error);
+                shared.unmirrored.tenants.lock().insert(tenant);
+                next = Next::Retry;
             }
         }
-        added.notified().await;
+        next
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(Duration::from_millis(500), Duration::from_secs(30))
     }
 }
 

@@ -8,8 +8,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use service::jobs::{self, Job, Next};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use topology::world::Zone;
@@ -33,9 +35,15 @@ pub(super) struct Status {
 /// Starts the schedules of this node's zones.
 pub(crate) fn start(shared: &Arc<Shared>) {
     let context = &shared.context;
-    context.tasks.spawn_until_stop("purge of an older copy", purge_older_copy(shared.clone()));
+    jobs::sweep(
+        &context.tasks,
+        "purge of an older copy",
+        Duration::ZERO,
+        OlderCopy(shared.clone()),
+    );
     for zone in context.world.zones_of(context.node.region) {
-        context.tasks.spawn_until_stop("purge schedule", repeat(shared.clone(), zone.clone()));
+        let schedule = Schedule { shared: shared.clone(), zone: zone.clone(), last_ms: None };
+        jobs::sweep(&context.tasks, "purge schedule", Duration::ZERO, schedule);
         let watch = last_success::watch(shared.clone(), zone.clone());
         context.tasks.spawn_until_stop("purge metrics", watch);
     }
@@ -47,51 +55,70 @@ pub(super) async fn status(shared: &Shared, zone: &Zone) -> Status {
 }
 
 /// Purges this region's files again whenever the store has found its directory to be an older copy.
-async fn purge_older_copy(shared: Arc<Shared>) {
-    let (context, marker) = (&shared.context, shared.context.older_copy_marker());
-    let mut backoff = Backoff::new(Duration::from_millis(250), CHECK_INTERVAL * 12);
-    loop {
+struct OlderCopy(Arc<Shared>);
+
+#[boxed_async]
+impl Job for OlderCopy {
+    async fn run(&mut self) -> Next {
+        let context = &self.0.context;
+        let marker = context.older_copy_marker();
         if marker.exists() {
             let zones: Vec<_> =
                 context.world.zones_of(context.node.region).map(|it| it.id).collect();
             let mut result = Ok(());
             for zone in zones {
-                if !tenants(&shared, zone).is_empty() {
+                if !tenants(&self.0, zone).is_empty() {
                     result = result.and(Box::pin(context.purge_services(zone)).await);
                     result = result.and(Box::pin(context.purge_indexes(zone)).await);
                 }
             }
             if let Err(error) = result {
                 tracing::warn!(%error, "failed to purge the files of an older copy, retrying");
-                backoff.pause().await;
-                continue;
+                return Next::Retry;
             }
             // Another core of the region may have been first.
             _ = tokio::fs::remove_file(&marker).await;
         }
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        Next::After(CHECK_INTERVAL)
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(Duration::from_millis(250), CHECK_INTERVAL * 12)
     }
 }
 
-async fn repeat(shared: Arc<Shared>, zone: Zone) {
-    let interval_ms = zone.purge_within.as_millis() as u64 / 2;
-    let mut last_ms = match status(&shared, &zone).await.last_ms {
-        Some(last_ms) => last_ms,
-        None => save(&shared, &zone, unix_ms()).await,
-    };
-    let mut backoff = Backoff::new(CHECK_INTERVAL, RETRY_MAX);
-    loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
-        if !is_due(last_ms, unix_ms(), interval_ms) {
-            continue;
-        }
-        match Box::pin(purge(&shared, &zone, interval_ms)).await {
-            Some(purged_ms) => {
-                last_ms = save(&shared, &zone, purged_ms).await;
-                backoff.reset();
+struct Schedule {
+    shared: Arc<Shared>,
+    zone: Zone,
+    /// The start of the last purge. `None` until the file has been read.
+    last_ms: Option<u64>,
+}
+
+#[boxed_async]
+impl Job for Schedule {
+    async fn run(&mut self) -> Next {
+        let Self { shared, zone, last_ms } = self;
+        let interval_ms = zone.purge_within.as_millis() as u64 / 2;
+        match *last_ms {
+            None => {
+                *last_ms = match status(shared, zone).await.last_ms {
+                    None => Some(save(shared, zone, unix_ms()).await),
+                    saved => saved,
+                };
             }
-            None => backoff.pause().await,
+            Some(previous_ms) if is_due(previous_ms, unix_ms(), interval_ms) => {
+                let Some(purged_ms) = Box::pin(purge(shared, zone, interval_ms)).await else {
+                    return Next::Retry;
+                };
+                *last_ms = Some(save(shared, zone, purged_ms).await);
+            }
+            Some(_) => {}
         }
+        Next::After(CHECK_INTERVAL)
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(CHECK_INTERVAL * 2, RETRY_MAX)
     }
 }
 

@@ -8,14 +8,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use boxed_async::boxed_async;
 use futures_util::future::join_all;
 use serde::Deserialize;
+use service::jobs::{Job, Next, Scheduler};
 use service::{Call, Forget, Reply, Target, pools};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::{Instant, sleep};
 use wire::change::Change;
 use wire::command::Refusal;
 use wire::{ErrorCode, ShardId, TenantId, UserId, ZoneId};
@@ -50,15 +50,15 @@ struct Digest {
 /// The tasks that post the queues that are stored in one shard.
 pub(super) struct Announcers {
     outgoing: Arc<Outgoing>,
-    running: HashMap<(TenantId, Queue), (Arc<Notify>, AbortOnDropHandle<()>)>,
+    scheduler: Scheduler<(TenantId, Queue)>,
 }
 
 impl Announcers {
     pub(super) fn new(outgoing: Arc<Outgoing>) -> Self {
-        Self { outgoing, running: HashMap::new() }
+        Self { scheduler: Scheduler::new(&outgoing.context.tasks, "user webhooks"), outgoing }
     }
 
-    pub(super) fn resume(&mut self, tenant: &TenantId, shard: ShardId) {
+    pub(super) fn resume(&self, tenant: &TenantId, shard: ShardId) {
         for queue in Queue::ALL {
             let table = self.outgoing.context.world.table_id(tenant, queue.table());
             if table.is_some_and(|id| id.shard == shard) {
@@ -67,7 +67,7 @@ impl Announcers {
         }
     }
 
-    pub(super) fn on_change(&mut self, change: &Change) {
+    pub(super) fn on_change(&self, change: &Change) {
         if let Some(stored) = change.event.stored()
             && stored.value.is_some()
             && let Some(queue) = Queue::ALL.into_iter().find(|it| stored.table == it.table())
@@ -76,14 +76,13 @@ impl Announcers {
         }
     }
 
-    fn wake(&mut self, tenant: &TenantId, queue: Queue) {
-        let (queued, _) = self.running.entry((tenant.clone(), queue)).or_insert_with(|| {
-            let queued = Arc::new(Notify::new());
-            let run = announce(self.outgoing.clone(), tenant.clone(), queue, queued.clone());
-            let task = self.outgoing.context.tasks.spawn_until_stop("user webhooks", run);
-            (queued, AbortOnDropHandle::new(task))
+    fn wake(&self, tenant: &TenantId, queue: Queue) {
+        self.scheduler.wake((tenant.clone(), queue), || Announcer {
+            outgoing: self.outgoing.clone(),
+            tenant: tenant.clone(),
+            queue,
+            schedules: HashMap::new(),
         });
-        queued.notify_one();
     }
 }
 
@@ -93,27 +92,31 @@ struct Schedule {
     backoff: Backoff,
 }
 
-async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queued: Arc<Notify>) {
-    let mut schedules = HashMap::<(String, Stage), Schedule>::new();
-    let (mut backoff, mut wait) = (outgoing.policy.backoff(), Duration::MAX);
-    loop {
-        let _ = timeout(wait, queued.notified()).await;
-        let notices = match queue.list(&outgoing.context, &tenant).await {
+/// Posts one queue of one tenant.
+struct Announcer {
+    outgoing: Arc<Outgoing>,
+    tenant: TenantId,
+    queue: Queue,
+    schedules: HashMap<(String, Stage), Schedule>,
+}
+
+#[boxed_async]
+impl Job for Announcer {
+    async fn run(&mut self) -> Next {
+        let Self { outgoing, tenant, queue, schedules } = self;
+        let notices = match queue.list(&outgoing.context, tenant).await {
             Ok(notices) => notices,
-            Err(refusal) => {
-                let is_removed = refusal.code == ErrorCode::NotFound;
-                wait = if is_removed { Duration::MAX } else { backoff.next_pause() };
-                continue;
-            }
+            // The tenant has been removed.
+            Err(refusal) if refusal.code == ErrorCode::NotFound => return Next::Idle,
+            Err(_) => return Next::Retry,
         };
-        backoff.reset();
         let length = u32::try_from(notices.len()).unwrap_or(u32::MAX);
         let mut by_subscription = HashMap::<String, Vec<(Notice, Schedule)>>::new();
         for notice in notices {
             if notice.stage == Stage::Dead {
                 if is_outdated(&notice) {
                     // If this fails, the next round tries again.
-                    let _ = notice.dequeue(&outgoing.context, &tenant).await;
+                    let _ = notice.dequeue(&outgoing.context, tenant).await;
                 }
                 continue;
             }
@@ -125,16 +128,16 @@ async fn announce(outgoing: Arc<Outgoing>, tenant: TenantId, queue: Queue, queue
                 .push((notice, schedule));
         }
         let rounds =
-            join_all(by_subscription.into_values().map(|it| outgoing.post_due(&tenant, it)));
+            join_all(by_subscription.into_values().map(|it| outgoing.post_due(tenant, it)));
         let remaining = rounds.await;
-        schedules = remaining
+        *schedules = remaining
             .into_iter()
             .flatten()
             .map(|(notice, next)| ((notice.id(), notice.stage), next))
             .collect();
         sleep(PAUSE_PER_NOTICE * length).await;
         let due = schedules.values().map(|it| it.due).min();
-        wait = due.map_or(Duration::MAX, |due| due.saturating_duration_since(Instant::now()));
+        due.map_or(Next::Idle, |due| Next::After(due.saturating_duration_since(Instant::now())))
     }
 }
 

@@ -33,13 +33,13 @@ pub(crate) struct Dispatcher {
     outgoing: Arc<Outgoing>,
     deliveries: Arc<Mutex<Deliveries>>,
     resuming: Option<AbortOnDropHandle<()>>,
-    announcers: Arc<Mutex<Announcers>>,
+    announcers: Arc<Announcers>,
 }
 
 impl Dispatcher {
     pub(crate) fn new(outgoing: Arc<Outgoing>) -> Self {
         Self {
-            announcers: Arc::new(Mutex::new(Announcers::new(outgoing.clone()))),
+            announcers: Arc::new(Announcers::new(outgoing.clone())),
             outgoing,
             deliveries: Arc::default(),
             resuming: None,
@@ -118,7 +118,7 @@ impl Consumer for Dispatcher {
                 outgoing.context.tenants_to_resume(shard.zone, subscriptions::TABLE).await;
             let start = |tenant| {
                 if let Some(announcers) = announcers.upgrade() {
-                    announcers.lock().resume(&tenant, shard);
+                    announcers.resume(&tenant, shard);
                 }
                 resume(outgoing.clone(), deliveries.clone(), tenant, shard)
             };
@@ -134,7 +134,7 @@ impl Consumer for Dispatcher {
     ) -> Result<Done, ConsumerError> {
         let mut claims = Vec::new();
         for change in &frame.changes {
-            self.announcers.lock().on_change(change);
+            self.announcers.on_change(change);
             self.start_resends(change);
             // A creation event contains the tenant. Caching it now saves a read for the first
             // message.
