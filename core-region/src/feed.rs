@@ -178,7 +178,8 @@ impl Feed {
         let conversation = change.conversation;
         let Some(watches) = self.watches.get_mut(&conversation) else { return };
         let encoded = Delivery::encode(change, view, trace);
-        let (mut lagged, mut cross_region) = (Vec::new(), 0);
+        let mut lagged = Vec::new();
+        let mut cross_region = 0;
         for watch in watches.iter_mut() {
             if !watch.push(change.ver, &encoded, self.buffered_max) {
                 lagged.push(watch.outbox.clone());

@@ -52,7 +52,8 @@ pub(crate) async fn run(intake: Arc<Intake>) {
     while let Some(Some((peer, purpose, channel))) =
         stopping.run_until_cancelled(intake.mesh.accept()).await
     {
-        let (tasks, intake) = (&intake.tasks, intake.clone());
+        let tasks = &intake.tasks;
+        let intake = intake.clone();
         match purpose {
             Purpose::Shard(shard) => {
                 let span = tracing::debug_span!("stream", %shard, %peer);

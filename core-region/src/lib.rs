@@ -34,6 +34,7 @@ mod input;
 mod intake;
 mod lease_renewal;
 mod limits;
+mod mutants;
 mod outbox;
 mod owner;
 mod ownership;

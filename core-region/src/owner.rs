@@ -57,6 +57,7 @@ mod message_lookup;
 mod moves;
 mod prefetch;
 mod query;
+mod queued;
 mod receipt_times;
 mod receipts;
 mod relocation;

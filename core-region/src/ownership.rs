@@ -28,6 +28,7 @@ use self::turns::Turns;
 use crate::heads::Heads;
 use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
+use crate::mutants;
 use crate::restores::Restores;
 use crate::shard_table::HandoffSenders;
 use crate::shard_table::{ShardState, ShardTable};
@@ -163,7 +164,9 @@ async fn supervise(
     let mut settled_at = Instant::now();
     loop {
         let current = zones_with_majority(&options, &membership.borrow());
-        if majorities.is_none_or(|before| !current.is_subset(&before) && !claims_on_return()) {
+        if majorities.is_none_or(|before| {
+            !current.is_subset(&before) && !mutants::is_active("returning-region-claims")
+        }) {
             settled_at = Instant::now() + MEMBERSHIP_SETTLE_TIMEOUT;
         }
         // Until then, a core that has reappeared can vanish again because of a stale report.
@@ -222,12 +225,6 @@ fn zones_with_majority(options: &OwnershipOptions, membership: &Membership) -> B
     zones
         .filter(|zone| placement::has_majority(&options.world, *zone, membership.nodes.keys()))
         .collect()
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn claims_on_return() -> bool {
-    fail::fail_point!("returning-region-claims", |_| true);
-    false
 }
 
 fn sees_all_cores(world: &World, membership: &Membership) -> bool {

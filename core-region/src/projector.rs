@@ -38,6 +38,7 @@ use wire::{Durability, Position, RegionId, ShardId, Slot};
 use self::gathered::FrameBatch;
 use self::marks::Marks;
 use crate::limits::Limits;
+use crate::mutants;
 
 /// Delay before a failed write of a projection or a progress mark is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
@@ -193,43 +194,13 @@ async fn project(
     frames.last().map(|frame| frame.slot).expect("a batch is never empty")
 }
 
-/// Converts frames to rows. The fail points are for the simulator's mutation tests and have no
-/// effect in other builds. They give receipts or edits a wrong stamp.
 fn rows<F: Borrow<LogFrame>>(frames: &[F], index: Option<Vec<StampedRow>>) -> Vec<StampedRow> {
-    fail::fail_point!("cursor-moves-back", |_| {
-        let last = frames.last().map(|frame| frame.borrow().at()).unwrap_or_default();
-        let mut rows = projection::project_all(frames);
-        for row in &mut rows {
-            if row.read::<projection::ReadReceiptRow>().is_some() {
-                row.stamp = last;
-            }
-        }
-        rows
-    });
-    fail::fail_point!("receipt-ignores-epoch", |_| {
-        let mut rows = projection::project_all(frames);
-        for row in &mut rows {
-            if let Some(receipt) = row.read::<projection::ReadReceiptRow>() {
-                row.stamp = projection::stamp_of_receipt(receipt.seq);
-            }
-        }
-        rows
-    });
-    fail::fail_point!("edit-overtakes-delete", |_| {
-        let mut rows = projection::project_all(frames);
-        for row in &mut rows {
-            let read = row.read::<projection::MessageRow>();
-            let message = read.as_ref().and_then(|change| change.event.message());
-            if message.is_some_and(|message| message.revision.is_some() && !message.is_deleted()) {
-                row.stamp.slot.0 += 100;
-            }
-        }
-        rows
-    });
-    match index {
+    let mut rows = match index {
         Some(index) => projection::project_with_index(frames, index),
         None => projection::project_all(frames),
-    }
+    };
+    mutants::corrupt_stamps(&mut rows, frames);
+    rows
 }
 
 /// Writes all rows of the frames, retrying until it succeeds. A projection may be repeated but must

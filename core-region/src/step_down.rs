@@ -22,6 +22,7 @@ use topology::placement::{self, LiveNodes};
 use wire::limits::LOG_FRAME_BYTES;
 use wire::{Durability, Epoch, NodeId, NodeRole, Position, ShardId};
 
+use crate::mutants;
 use crate::status::{Progress, Stall, StallCause};
 
 /// The core steps down when a commit has been waiting for this long.
@@ -151,7 +152,11 @@ impl StepDown {
                         .is_none_or(|at| at.elapsed() > RECONNECT_GRACE)
             });
             let worst = lasting.max_by_key(|(_, stall)| stall.cause.is_commit());
-            let Some((progress, stall)) = worst.filter(|_| !never_steps_down()) else { continue };
+            let Some((progress, stall)) =
+                worst.filter(|_| !mutants::is_active("stalled-owner-stays"))
+            else {
+                continue;
+            };
             if stall.cause.is_commit() || !self.probe(progress.shard()).await {
                 return (progress, stall);
             }
@@ -259,12 +264,6 @@ fn padded_frame(Position { epoch, slot }: Position) -> Bytes {
     frame.resize(LOG_FRAME_BYTES, 0);
     StdRng::seed_from_u64(0).fill(&mut frame[padding..]);
     frame.into()
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn never_steps_down() -> bool {
-    fail::fail_point!("stalled-owner-stays", |_| true);
-    false
 }
 
 #[cfg(test)]

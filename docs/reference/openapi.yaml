@@ -4051,7 +4051,7 @@ components:
         external_id: {"type": "string", "description": "The application's own id for the group. Absent if it has none."}
         frozen: {"type": "boolean", "description": "Whether only `app:` can change the conversation."}
         head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "format": "int64", "minimum": 0}
-        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "How users become members. Absent if it is `invite`."}
+        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The group's join policy. Absent if it is `invite`."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
         last: {"$ref": "#/components/schemas/LastEntry", "description": "The latest message. Absent if the conversation has no messages."}
         last_ts_ms: {"type": "integer", "description": "Time of the last activity in Unix milliseconds: the latest message, or when the user joined if that is later.", "format": "int64", "minimum": 0}

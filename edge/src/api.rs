@@ -30,6 +30,7 @@ mod mls;
 mod page;
 mod people;
 mod presence;
+mod push;
 mod receipts;
 mod reservations;
 mod services;

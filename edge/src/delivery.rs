@@ -13,6 +13,7 @@ pub(crate) mod dispatcher;
 pub(crate) mod effects;
 pub(crate) mod encoder;
 mod floors;
+mod marks;
 pub(crate) mod own_writes;
 mod payloads;
 mod reads;
@@ -42,9 +43,11 @@ use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
 use crate::client::Session;
 use crate::client::history_access::Access;
+use crate::mutants;
 use crate::route::feed::Watches as _;
 use effects::{Backfill, Effects, Hole};
 use encoder::{EncodedEvent, EventEncoder};
+use marks::VersionMarks;
 use recipient::{AttachGuard, Recipient};
 use relayed::{Source, ToRelay};
 
@@ -79,17 +82,7 @@ pub(crate) struct Entry {
     retry: bool,
     /// The two members of a direct conversation, as last reported by the owner.
     pair: Vec<UserId>,
-    /// The highest version that a response has shown to any client of this edge.
-    shown_ver: u64,
-    /// No delivered change after this version has replaced any text. `None` until the owner has
-    /// responded.
-    revised_ver: Option<u64>,
-    /// The version of the last edit, deletion or expiry that was delivered, or 0.
-    last_revision_ver: u64,
-    /// The head of the last replay from history, or `u64::MAX` until the owner has reported it.
-    replay_ver: u64,
-    /// No received change after this version has reduced anyone's access. Valid if `head` is set.
-    restricted_ver: u64,
+    marks: VersionMarks,
     /// The seq of the last message, as last reported by the owner.
     head_seq: u64,
     /// The last change, as last reported by the owner. `None` after a fork.
@@ -111,7 +104,7 @@ impl Entry {
         if !hides_history && !is_removal {
             return;
         }
-        self.restricted_ver = self.restricted_ver.max(ver);
+        self.marks.on_restriction(ver);
         for Recipient { session, .. } in self.watched.all() {
             if hides_history || change.removes(&session.actor.user) {
                 session.history_access.mark_uncertain(conversation);
@@ -176,7 +169,7 @@ impl Interest {
         let entry = self.conversations.entry(conversation).or_default();
         if let StartAt::After(ver) = from
             && matches!(conversation.kind, ConversationKind::Group | ConversationKind::Channel)
-            && (entry.head.is_none() || ver < entry.restricted_ver)
+            && (entry.head.is_none() || entry.marks.may_be_restricted_after(ver))
         {
             // The feed may already be past the end of this membership.
             session.history_access.mark_uncertain(conversation);
@@ -263,7 +256,7 @@ impl Interest {
                     session.history_access.record(conversation, access);
                     recipient.report(conversation, head_at);
                 }
-                if skips_gaps() {
+                if mutants::is_active("gap-skipped") {
                     watched.skip_to(head, head_epoch);
                 }
                 // The response took some time to arrive, so this errs towards a replay.
@@ -273,14 +266,15 @@ impl Interest {
                 let is_member = |user: &UserId| joined_seq(user).is_some();
                 let decisions = watched.on_response(rid, head, head_epoch, is_member);
                 apply_decisions(conversation, self.streams, decisions, effects);
-                (entry.pair, entry.head_seq) = (pair, head_seq);
+                entry.pair = pair;
+                entry.head_seq = head_seq;
                 if entry.head.replace(head_at).is_none() {
-                    entry.restricted_ver = entry.restricted_ver.max(head_ver);
+                    // Any change before the first response may have reduced someone's access.
+                    entry.marks.on_restriction(head_ver);
                 }
-                entry.replay_ver = entry.replay_ver.min(head_ver);
+                entry.marks.on_watch_response(head_ver);
                 let receipt_ms = receipt_age_ms.map(|age_ms| unix_ms().saturating_sub(age_ms));
                 entry.receipt_ms = entry.receipt_ms.max(receipt_ms);
-                entry.revised_ver.get_or_insert(head_ver);
                 entry.add_direct_peer(effects);
                 self.queue_relay_watch(conversation);
             }
@@ -312,32 +306,17 @@ impl Interest {
         let conversation = delivery.change.conversation;
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
         let ver = delivery.change.ver;
-        if matches!(
-            delivery.change.event,
-            Event::Revised(_)
-                | Event::Expired(_)
-                | Event::Mls(_)
-                | Event::SettingsChanged(_)
-                | Event::Scrubbed(_)
-                | Event::Closed(_)
-        ) {
-            entry.revised_ver = entry.revised_ver.max(Some(ver));
-        }
-        if matches!(delivery.change.event, Event::Revised(_) | Event::Expired(_)) {
-            entry.last_revision_ver = entry.last_revision_ver.max(ver);
-        }
+        entry.marks.on_delivered(ver, &delivery.change.event);
         entry.note_restriction(&delivery.change);
-        // The owner takes the head before it reads, so even the last replayed change can have text
-        // from after a removal.
-        let event = if ver <= entry.replay_ver {
+        let event = if entry.marks.may_be_replayed(ver) {
             encoder.encode_replayed(delivery)
         } else {
             encoder.encode(delivery)
         };
         let decisions = entry.watched.offer(event, effects);
         if decisions.iter().any(|effect| matches!(effect, Effect::Forked { .. })) {
-            (entry.shown_ver, entry.revised_ver, entry.head_seq) = (0, Some(ver), 0);
-            entry.last_revision_ver = 0;
+            entry.marks.on_fork(ver);
+            entry.head_seq = 0;
             entry.head = None;
             self.recently_shown.forget(&conversation);
         }
@@ -367,7 +346,7 @@ impl Interest {
             return self.rewatch(&conversation);
         }
         if let Some(entry) = self.conversations.get_mut(&conversation) {
-            entry.replay_ver = entry.replay_ver.max(head_ver);
+            entry.marks.on_hole_response(head_ver);
         }
         for delivery in changes {
             self.deliver(delivery, encoder, effects);
@@ -433,12 +412,6 @@ impl Interest {
             }
         }
     }
-}
-
-/// A fault that the simulator injects to test its checker. Always false in other builds.
-fn skips_gaps() -> bool {
-    fail::fail_point!("gap-skipped", |_| true);
-    false
 }
 
 #[cfg(test)]

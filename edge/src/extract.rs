@@ -14,7 +14,8 @@ use http::{Extensions, HeaderValue, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use wire::client::json::check_unique_fields;
-use wire::client::request::{DEPTH_MAX, is_deeper_than, truncate_middle};
+use wire::client::json::truncate_middle;
+use wire::client::request::{DEPTH_MAX, is_deeper_than};
 use wire::command::Actor;
 use wire::{ConversationId, ErrorCode, UserId, limits};
 

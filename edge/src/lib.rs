@@ -55,6 +55,7 @@ mod known_users;
 mod listener;
 mod maintenance;
 mod mls;
+mod mutants;
 mod options;
 mod outbox;
 mod own_membership;

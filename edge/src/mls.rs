@@ -293,6 +293,6 @@ fn bad(message: impl Into<String>) -> Refusal {
 
 fn invalid(field: &'static str) -> impl Fn(MlsError) -> Refusal {
     move |error| {
-        bad(format!("{field}: {}", wire::client::request::truncate_middle(&error.to_string())))
+        bad(format!("{field}: {}", wire::client::json::truncate_middle(&error.to_string())))
     }
 }

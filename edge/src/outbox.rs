@@ -25,9 +25,19 @@ use wire::client::request::SyncAfter;
 
 use encoded::Encoded;
 pub(crate) use lanes::Bound;
-use lanes::{Lane, Lanes};
+use lanes::Lanes;
 use memory::Account;
 use sent::{ChangeId, SentEarly};
+
+/// The priority of an event, highest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// Conversation changes and control events.
+    Messages,
+    Receipts,
+    Presence,
+    Typing,
+}
 
 pub(crate) struct Outbox {
     state: Mutex<State>,

@@ -384,7 +384,8 @@ impl<F: Feed> Route<F> {
 /// Runs a link's task and restarts it after a panic. Queued requests survive the restart.
 async fn keep_running<F: Feed>(route: Arc<Route<F>>, link: Arc<Link<F>>) {
     loop {
-        let (mesh, placement) = (route.env.mesh.clone(), route.placement.clone());
+        let mesh = route.env.mesh.clone();
+        let placement = route.placement.clone();
         let run = link::run(route.clone(), link.clone(), mesh, placement);
         // The task ends only on a panic or at shutdown.
         let _ = route.env.tasks.spawn_until_stop("link", run).await;

@@ -15,7 +15,8 @@ pub(super) async fn run(intake: Arc<Intake>, shard: ShardId, peer: NodeId, mut c
         return tracing::warn!(%peer, "rejected a request for the commits of a shard");
     }
     let mut committed = intake.standby.watch_committed(shard);
-    let (mut awaited, mut reported) = (None, Position::default());
+    let mut awaited = None;
+    let mut reported = Position::default();
     loop {
         let progress = async { committed.wait_for(|it| *it > reported).await.map(|it| *it) };
         tokio::select! {

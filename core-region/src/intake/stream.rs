@@ -75,7 +75,9 @@ async fn serve(
     outbox: &Arc<Outbox>,
     receiver: Receiver,
 ) -> CloseCause {
-    let (world, local, peer) = (&intake.world, intake.mesh.node(), outbox.peer());
+    let world = &intake.world;
+    let local = intake.mesh.node();
+    let peer = outbox.peer();
     let may_open = match stream_kind {
         StreamKind::All(shard) => gate::may_open(world, shard, peer),
         StreamKind::FeedBatch { shard, owner } => gate::may_feed(world, shard, owner, local, peer),

@@ -24,6 +24,7 @@ use wire::stream::{FromVoter, ToVoter, Vote, VoteRequest};
 use wire::{Durability, NodeId, Position, RegionId, ShardId};
 
 use super::{Intake, gate};
+use crate::mutants;
 use crate::votes::Traces;
 
 /// Maximum number of concurrent store operations per stream. Further requests are rejected, so a
@@ -123,7 +124,8 @@ impl Voter {
                 self.learner.on_vote(at, self.owner.region, at.epoch);
             }
             ToVoter::Recorded if !is_full => {
-                let (intake, shard) = (self.intake.clone(), self.shard);
+                let intake = self.intake.clone();
+                let shard = self.shard;
                 self.operations.push(Box::pin(async move {
                     intake.standby.set_lease(shard, intake.store.lease(shard).await.ok()?);
                     None
@@ -143,7 +145,8 @@ impl Voter {
                 self.undecided.pop_first();
             }
         }
-        let (store, shard) = (self.region_store.clone(), self.shard);
+        let store = self.region_store.clone();
+        let shard = self.shard;
         self.operations.push(Box::pin(async move {
             let vote = store::votes::vote(&*store, shard, &request).await;
             let vote = vote.inspect_err(|error| tracing::debug!(%error, "failed to vote")).ok();
@@ -153,7 +156,9 @@ impl Voter {
 
     /// Starts to collect votes for the term's undecided frames that this region has stored.
     fn complete_votes(&self, voters: Voters) {
-        let (intake, shard, mut learner) = (self.intake.clone(), self.shard, self.learner.clone());
+        let intake = self.intake.clone();
+        let shard = self.shard;
+        let mut learner = self.learner.clone();
         let Position { epoch, slot } = learner.committed();
         // Without a mark from the owner, these would be the oldest frames instead of the newest.
         if slot.0 == 0 {
@@ -190,7 +195,7 @@ impl Voter {
             self.intake.standby.raise_committed(self.shard, committed);
         }
         while let Some(first) = self.undecided.first_entry()
-            && (*first.key() < committed || delivers_undecided())
+            && (*first.key() < committed || mutants::is_active("delivered-without-majority"))
         {
             let (at, (frame, traces)) = first.remove_entry();
             if at.epoch == committed.epoch {
@@ -216,10 +221,4 @@ fn messages(frame: &Bytes, traces: &Traces) -> Vec<Delivery> {
         .filter(|(_, change)| matches!(change.event, Event::Message(_)))
         .map(|(index, change)| Delivery { change, view: None, trace: trace(index) })
         .collect()
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn delivers_undecided() -> bool {
-    fail::fail_point!("delivered-without-majority", |_| true);
-    false
 }

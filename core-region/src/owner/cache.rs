@@ -12,9 +12,9 @@ use lru::LruCache;
 use tokio::sync::oneshot;
 use wire::{ConversationId, ShardId};
 
-use super::dedupe_lookup::QueuedRequest;
 use super::early_reads::EarlyReads;
 use super::entry::Entry;
+use super::queued::QueuedRequest;
 use super::relocation::PendingOffer;
 
 /// Maximum number of busy entries that one eviction pass skips. If that many are in use, the cache
@@ -145,7 +145,8 @@ impl ConversationCache {
     /// Updates the size of a conversation, and evicts others if a limit is exceeded.
     pub(super) fn measure(&mut self, id: &ConversationId) {
         let Some(slot) = self.slots.peek_mut(id) else { return };
-        let (before, now) = (slot.bytes, slot.estimated_bytes());
+        let before = slot.bytes;
+        let now = slot.estimated_bytes();
         slot.bytes = now;
         self.bytes = self.bytes - before + now;
         self.existing = self.existing - usize::from(before > 0) + usize::from(now > 0);

@@ -12,10 +12,11 @@ use store::Store;
 use wire::ConversationId;
 
 use super::cache::CacheSlot;
-use super::dedupe_lookup::Lookup;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, FoundConflicts};
+use super::queued::Lookup;
 use crate::input::OwnerRequest;
+use crate::mutants;
 use consumer::Projected;
 use consumer::retry::retry_forever;
 
@@ -95,7 +96,7 @@ async fn read(
     mut conflicts: Conflicts,
 ) -> Option<Conflicts> {
     let mut end = head_ver;
-    while end > 0 && !ignores_newer_changes() {
+    while end > 0 && !mutants::is_active("salvage-overwrites") {
         let after = end.saturating_sub(CHANGES_PER_READ);
         let limit = (end - after) as usize;
         let page = retry_forever(|| cold_history::outline(store, id, after, limit)).await;
@@ -110,10 +111,4 @@ async fn read(
         end = after;
     }
     Some(conflicts)
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn ignores_newer_changes() -> bool {
-    fail::fail_point!("salvage-overwrites", |_| true);
-    false
 }

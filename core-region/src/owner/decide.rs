@@ -16,6 +16,7 @@ use wire::{
 
 use super::commit::batch::{Pending, PendingReply};
 use super::entry::Entry;
+use crate::mutants;
 use crate::outbox::{Outbox, Outcome};
 use crate::status::Progress;
 use crate::votes::VoteCollector;
@@ -81,11 +82,11 @@ impl Decider {
         entry: &mut Entry,
         to: ReplyTo,
         actor: &Actor,
-        command: Command,
+        mut command: Command,
         duplicate: Option<&DedupeEntry>,
     ) {
         self.mark_fork(entry);
-        let command = maybe_commit_dry_run(maybe_drop_precondition(command));
+        mutants::corrupt_command(&mut command);
         if let Command::Mesh(MeshCommand::Write(write)) = &command {
             entry.measure_table(write.may_split);
         }
@@ -143,10 +144,10 @@ impl Decider {
         &mut self,
         entry: &mut Entry,
         actor: &Actor,
-        command: MlsCommand,
+        mut command: MlsCommand,
         duplicate: Option<&DedupeEntry>,
     ) -> Outcome {
-        let command = maybe_rebase(command, self.context(), entry, actor);
+        mutants::corrupt_commit(&mut command, &entry.conversation, self.context(), actor);
         let decision = entry.conversation.decide_mls(self.context(), actor, command, duplicate)?;
         if !decision.changes.is_empty() {
             self.apply(entry, decision.changes);
@@ -165,11 +166,12 @@ impl Decider {
         first_seq: u64,
     ) {
         self.mark_fork(entry);
-        let recovered = entry.conversation.recover(self.context(), stranded, duplicate, first_seq);
-        let recovered = recovered.filter(|change| !is_dropped(entry, change));
-        if let Some(change) = recovered.map(|change| maybe_replay_commit(change, stranded)) {
+        let mut recovered =
+            entry.conversation.recover(self.context(), stranded, duplicate, first_seq);
+        mutants::corrupt_recovery(&mut recovered, stranded, &entry.conversation);
+        if let Some(change) = recovered {
             metrics::counter!("hearth_changes_recovered_total").increment(1);
-            self.apply(entry, vec![maybe_clear_recovered(change)]);
+            self.apply(entry, vec![change]);
         } else if let Some(change) = entry.conversation.discard(self.context(), stranded, duplicate)
         {
             self.apply(entry, vec![change]);
@@ -246,97 +248,6 @@ impl Decider {
 
 pub(super) fn transfer_not_ready() -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, "the transfer cannot be accepted yet; try again")
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn maybe_clear_recovered(change: Change) -> Change {
-    fail::fail_point!("salvage-unflagged", |_| {
-        let mut change = change.clone();
-        if let wire::change::Event::Message(message) = &mut change.event {
-            message.recovered = false;
-        }
-        change
-    });
-    fail::fail_point!("salvage-not-withheld", |_| {
-        let mut change = change.clone();
-        if let wire::change::Event::Message(message) = &mut change.event {
-            message.withheld_from = None;
-        }
-        change
-    });
-    change
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn maybe_commit_dry_run(command: Command) -> Command {
-    fail::fail_point!("dry-run-commits", |_| {
-        let Command::DryRun { command: inner, .. } = &command else { return command.clone() };
-        Command::clone(inner)
-    });
-    command
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn is_dropped(_entry: &Entry, _change: &Change) -> bool {
-    fail::fail_point!("salvage-drops-freeze", |_| {
-        let wire::change::Event::SettingsChanged(changed) = &_change.event else { return false };
-        changed.settings.contains(&wire::change::Setting::Frozen(true))
-    });
-    fail::fail_point!("freeze-stops-salvage", |_| {
-        let view = _entry.conversation.outline(_change.conversation.shard.home);
-        view.settings.contains(&wire::change::Setting::Frozen(true))
-    });
-    fail::fail_point!("salvage-spares-owner", |_| {
-        let wire::change::Event::MembersChanged(changed) = &_change.event else { return false };
-        let members = _entry.conversation.members();
-        let mut removed = changed.removed.iter().filter_map(|user| members.get(user));
-        removed.any(|member| member.role == wire::change::Role::Owner)
-    });
-    false
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn maybe_rebase(
-    command: MlsCommand,
-    _context: DecisionContext<'_>,
-    _entry: &Entry,
-    _actor: &Actor,
-) -> MlsCommand {
-    fail::fail_point!("two-commits-accepted", |_| {
-        let mut command = command.clone();
-        if let MlsCommand::Commit { verified: Some(verified), .. } = &mut command
-            && let Ok(Answer::MlsGroup { group, .. }) =
-                _entry.conversation.mls_group(_context, _actor, None)
-        {
-            verified.base = group;
-        }
-        command
-    });
-    command
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn maybe_drop_precondition(command: Command) -> Command {
-    fail::fail_point!("stale-send-accepted", |_| {
-        let mut command = command.clone();
-        if let Command::User(UserCommand::Send(draft)) = &mut command
-            && let Some(ciphertext) = draft.body.ciphertext().cloned()
-        {
-            draft.body = wire::message::Body::mls(ciphertext, false);
-        }
-        command
-    });
-    command
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn maybe_replay_commit(change: Change, _stranded: &Change) -> Change {
-    fail::fail_point!(
-        "salvage-replays-commit",
-        matches!(_stranded.event, wire::change::Event::Mls(_)),
-        |_| Change { event: _stranded.event.clone(), ..change.clone() }
-    );
-    change
 }
 
 /// Returns whether watchers receive the conversation's view with this change.

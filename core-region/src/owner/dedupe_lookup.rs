@@ -19,35 +19,13 @@ use wire::{ClientMsgId, ConversationId, UserId};
 use super::cache::CacheSlot;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched};
+use super::queued::{Lookup, QueuedRequest};
 use crate::input::{Input, OwnerRequest};
 use consumer::retry::retry_forever;
 
 /// Maximum number of concurrent lookups started ahead of time. Further lookups start when their
 /// request reaches the head of its queue.
 const LOOKUPS_MAX: usize = 1_024;
-
-/// The state of the deduplication lookup for a request.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Lookup {
-    NotStarted,
-    InProgress,
-    /// The stored entry, if any, and the number of the conversation's changes that were projected
-    /// when the lookup started.
-    Done {
-        seen: Option<DedupeEntry>,
-        projected_at_start: u64,
-    },
-    /// The lookup failed permanently.
-    Failed,
-    /// The request needs a message that cannot be read now, and must not delay those behind it.
-    ColdUnavailable,
-}
-
-/// A request in a conversation's queue.
-pub(super) struct QueuedRequest {
-    pub(super) input: Input,
-    pub(super) lookup: Lookup,
-}
 
 impl QueuedRequest {
     pub(super) fn new(input: Input) -> Self {
@@ -107,7 +85,8 @@ impl DedupeLookups {
         } else {
             return None;
         };
-        let (sender, client_msg_id) = (sender.clone(), client_msg_id.clone());
+        let sender = sender.clone();
+        let client_msg_id = client_msg_id.clone();
         queued.lookup = Lookup::InProgress;
         self.in_flight += 1;
         metrics::counter!("hearth_dedupe_lookups_total").increment(1);

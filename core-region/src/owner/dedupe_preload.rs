@@ -13,6 +13,7 @@ use tokio::sync::Semaphore;
 use wire::{ConversationId, Durability, ShardId, UserId};
 
 use super::entry::Entry;
+use crate::mutants;
 
 /// Maximum number of concurrent reads per shard. At the limit, requests rely on their lookups.
 const PRELOADS_MAX: usize = 8;
@@ -64,7 +65,10 @@ impl DedupePreloads {
             let local = read(&*store.local(), id, request).await;
             // Repeating a failed read would add to an overload.
             let may_repeat = local.is_ok() && id.shard.durability == Durability::MultiRegion;
-            let mut page = local.ok().flatten().or_else(ignore_gap);
+            let mut page = local.ok().flatten();
+            if mutants::is_active("preload-ignores-gaps") {
+                page.get_or_insert_default();
+            }
             if page.is_none() && may_repeat {
                 page = read(&*store, id, request).await.ok().flatten();
             }
@@ -90,10 +94,4 @@ async fn read(
     let entries = store.change_entries(id, request.after_ver, request.count).await?;
     let messages = store.messages_at(id, &Preload::seqs(&entries)).await?;
     Ok(request.page(&entries, &messages))
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn ignore_gap() -> Option<PreloadedPage> {
-    fail::fail_point!("preload-ignores-gaps", |_| Some(PreloadedPage::default()));
-    None
 }

@@ -14,7 +14,7 @@ use super::cache::CacheSlot;
 use super::commit::batch::Pending;
 use super::conflict_lookup::{self, ConflictLookups};
 use super::decide::{Decider, ReplyTo};
-use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, lookup_key, resolve};
+use super::dedupe_lookup::{DedupeLookups, lookup_key, resolve};
 use super::dedupe_preload::DedupePreloads;
 use super::entry::Entry;
 use super::following::Following;
@@ -22,6 +22,7 @@ use super::load::{Fetch, Fetched, Loader};
 use super::message_lookup::{self, MessageLookups};
 use super::prefetch::recently_active;
 use super::query::Queries;
+use super::queued::{Lookup, QueuedRequest};
 use super::receipts::Receipts;
 use super::relocation::Relocation;
 use super::rights;
@@ -66,7 +67,8 @@ impl Dispatch {
         let last = term.tail.last().and_then(|row| LogFrame::from_row(row).ok());
         let last_ts_ms = last.map_or(0, |frame| frame.ts_ms);
         let projected = log.projected.clone();
-        let (shard_client, heads) = (options.shard_client.clone(), options.heads.clone());
+        let shard_client = options.shard_client.clone();
+        let heads = options.heads.clone();
         let reads = Reads::new(log, shard_client, heads, limits.concurrent_reads);
         if let Some(collector) = options.collector.clone() {
             let active = recently_active(store.clone(), collector, *shard, term.start);
@@ -234,7 +236,7 @@ impl Dispatch {
         Slot(self.decider.pending.next_launch().0 + frames as u64)
     }
 
-    #[allow(clippy::result_large_err, reason = "see `attempt`")]
+    #[allow(clippy::result_large_err, reason = "the error is the request, which must wait")]
     fn redirect(
         &mut self,
         entry: &Entry,
@@ -259,7 +261,7 @@ impl Dispatch {
     }
 
     /// Serves a request that may change the conversation.
-    #[allow(clippy::result_large_err, reason = "see `attempt`")]
+    #[allow(clippy::result_large_err, reason = "the error is the request, which must wait")]
     fn serve_write(
         &mut self,
         entry: &mut Entry,
@@ -313,10 +315,12 @@ impl Dispatch {
                 streaming::serve(&mut self.decider, &self.feed, entry, to, actor, active, draft);
             }
             OwnerRequest::Command { rid, actor, command, trace, .. } => {
-                let (peer, head_seq) = (outbox.peer(), entry.conversation.head_seq());
+                let peer = outbox.peer();
+                let head_seq = entry.conversation.head_seq();
                 let sent_from =
                     (peer.role == NodeRole::Edge && !actor.is_app()).then_some(peer.region);
-                let (to, before) = (ReplyTo { outbox, rid }, self.decider.pending.changes());
+                let to = ReplyTo { outbox, rid };
+                let before = self.decider.pending.changes();
                 self.decider.decide(entry, to, &actor, command, seen.as_ref());
                 let added = self.decider.pending.changes() - before;
                 if let Some(parent) = trace.filter(|_| added > 0) {

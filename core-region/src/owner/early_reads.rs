@@ -15,6 +15,8 @@ use store::{Store, StoreError};
 use tokio::sync::oneshot;
 use wire::{ConversationId, ShardId, Slot};
 
+use crate::mutants;
+
 /// Maximum number of frames in an overlay.
 const FRAMES_MAX: usize = 512;
 
@@ -56,8 +58,9 @@ impl EarlyReads {
 impl ProjectedTail {
     /// Returns `None` if a frame is missing.
     async fn overlay(self, local: &dyn Store) -> Option<Overlay> {
-        // A fail point for the simulator's mutation tests. It has no effect in other builds.
-        fail::fail_point!("early-read-uncorrected", |_| Some(Overlay::new(&[])));
+        if mutants::is_active("early-read-uncorrected") {
+            return Some(Overlay::new(&[]));
+        }
         let Self { shard, slots, starts, mut rows } = self;
         let count = slots.end.0.checked_sub(slots.start.0)?;
         let count = usize::try_from(count).ok().filter(|count| *count <= FRAMES_MAX)?;

@@ -177,7 +177,8 @@ impl Entry {
         reader: Option<&UserId>,
         members_after: Option<&UserId>,
     ) -> View {
-        let (head_seq, head_ver) = (self.committed_seq, self.committed_ver);
+        let head_seq = self.committed_seq;
+        let head_ver = self.committed_ver;
         View { head_seq, head_ver, ..self.conversation.view(region, reader, members_after) }
     }
 
@@ -185,7 +186,8 @@ impl Entry {
     pub(super) fn outline_after(&self, region: RegionId, after_ver: u64) -> Option<Box<View>> {
         let has_changed = self.last_membership_ver > after_ver
             && self.conversation.id().kind != ConversationKind::User;
-        let (head_seq, head_ver) = (self.committed_seq, self.committed_ver);
+        let head_seq = self.committed_seq;
+        let head_ver = self.committed_ver;
         let outline = || View { head_seq, head_ver, ..self.conversation.outline(region) };
         has_changed.then(|| Box::new(outline()))
     }

@@ -12,6 +12,7 @@ use wire::{ConversationId, RegionId, ShardId, Slot};
 use super::cache::ConversationCache;
 use super::decide::Decider;
 use super::entry::Entry;
+use crate::mutants;
 use crate::replication::watermark::ReplicationWatermark;
 
 /// A conversation is quiet when it has not changed for this long.
@@ -119,7 +120,5 @@ impl Following {
 }
 
 fn is_pinned(entry: &Entry) -> bool {
-    // Fail point for the simulator's mutation tests. It has no effect in other builds.
-    fail::fail_point!("pinned-home-follows", |_| false);
-    !entry.conversation.follows_members()
+    !entry.conversation.follows_members() && !mutants::is_active("pinned-home-follows")
 }

@@ -24,6 +24,7 @@ use super::early_reads::{EarlyReads, ProjectedTail};
 use super::relocation::{Announcement, HOLD_TIMEOUT, Hold, PendingOffer};
 use super::watchdog::Counts;
 use crate::input::{Holder, Turns};
+use crate::mutants;
 use consumer::retry::retry_forever;
 
 /// Number of changes per read when a conversation is replayed.
@@ -120,7 +121,8 @@ pub(super) struct Loader {
 
 impl Loader {
     pub(super) fn new(store: Arc<dyn Store>, shard: ShardId, concurrency: usize) -> Self {
-        let (starts, permits) = (Starts::default(), Turns::new(concurrency));
+        let starts = Starts::default();
+        let permits = Turns::new(concurrency);
         Self { store, shard, starts, permits, in_flight: FuturesUnordered::new(), finished: 0 }
     }
 
@@ -209,8 +211,10 @@ impl Loader {
         holder: Holder,
         early: Option<EarlyReads>,
     ) -> impl Future<Output = Loaded> + Send + use<> {
-        let (store, permits) = (self.store.clone(), self.permits.clone());
-        let (shard, starts) = (self.shard, self.starts.clone());
+        let store = self.store.clone();
+        let permits = self.permits.clone();
+        let shard = self.shard;
+        let starts = self.starts.clone();
         async move {
             let permit = || permits.acquire(holder.tenant.clone(), holder.user.clone());
             let mut rows = None;
@@ -296,7 +300,9 @@ async fn from_rows(
     if starts.is_some_and(|starts| !rows.is_valid(id, starts)) {
         return Ok(None);
     }
-    if let Some(row) = rows.mls_group.as_mut().filter(|_| forgets_last_commit()) {
+    if let Some(row) =
+        rows.mls_group.as_mut().filter(|_| mutants::is_active("commit-lost-at-takeover"))
+    {
         row.group.epoch = row.group.epoch.saturating_sub(1);
     }
     let mut conversation = Conversation::load(id, rows);
@@ -317,12 +323,6 @@ async fn from_rows(
         tokio::task::yield_now().await;
     }
     Ok(Some(conversation))
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn forgets_last_commit() -> bool {
-    fail::fail_point!("commit-lost-at-takeover", |_| true);
-    false
 }
 
 async fn fetch_starts(

@@ -18,10 +18,11 @@ use wire::signal::Signal;
 use wire::{ConversationId, Position};
 
 use super::cache::CacheSlot;
-use super::dedupe_lookup::Lookup;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, FoundMessage};
+use super::queued::Lookup;
 use crate::input::OwnerRequest;
+use crate::mutants;
 use consumer::Projected;
 use consumer::retry::{retry_forever, retry_unless_cold};
 
@@ -88,7 +89,7 @@ impl MessageLookups {
         self.in_flight.remove(&(id, needed.clone()));
         let Some(CacheSlot { entry: Some(entry), queue, .. }) = slot else { return };
         if let Some(mut loaded) = loaded {
-            if forgets_reactions() {
+            if mutants::is_active("reaction-counted-twice") {
                 loaded.user_reactions.clear();
             }
             return entry.conversation.load_message(generation, &needed, loaded);
@@ -215,10 +216,4 @@ pub(super) fn required_message(entry: &Entry, request: &OwnerRequest) -> Option<
         | OwnerRequest::Unwatch { .. }
         | OwnerRequest::Signal { .. } => None,
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn forgets_reactions() -> bool {
-    fail::fail_point!("reaction-counted-twice", |_| true);
-    false
 }

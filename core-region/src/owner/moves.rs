@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use wire::command::{Answer, MeshCommand};
 use wire::{ConversationId, Position, Slot};
 
+use crate::mutants;
 use crate::replication::watermark::ReplicationWatermark;
 use consumer::log_tail::{CommittedLog, LogTail, Next, Page};
 use shard_client::{Request, Response, ShardClient, system_actor};
@@ -117,7 +118,7 @@ struct Driver {
 impl Driver {
     async fn run(mut self, mut done: mpsc::UnboundedReceiver<(u64, Response)>) {
         let log = self.tail.log.clone();
-        if forgets_moves() {
+        if mutants::is_active("move-forgotten") {
             let slot = *log.committed.borrow();
             self.tail.seek(Some(Position { epoch: log.epoch, slot }));
         }
@@ -259,10 +260,4 @@ impl Driver {
         let cursor = self.shared.lock().mover.cursor();
         self.tail.write_cursor(cursor).await;
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn forgets_moves() -> bool {
-    fail::fail_point!("move-forgotten", |_| true);
-    false
 }

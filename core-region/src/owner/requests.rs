@@ -10,11 +10,12 @@ use wire::{ConversationId, ConversationKind};
 
 use super::cache::{CacheSlot, ConversationCache, EarlyLoad};
 use super::commit::batch::Pending;
-use super::dedupe_lookup::{DedupeLookups, QueuedRequest};
+use super::dedupe_lookup::DedupeLookups;
 use super::dispatch::{Dispatch, refuse_unreadable};
 use super::early_reads::EarlyReads;
 use super::entry::Entry;
 use super::load::{Fetched, Loaded, Loader};
+use super::queued::QueuedRequest;
 use crate::input::{Holder, Input};
 
 /// Maximum number of requests served for one conversation before moving on to the next.
@@ -34,7 +35,8 @@ pub(super) struct Requests {
 
 impl Requests {
     pub(super) fn new(cache: ConversationCache) -> Self {
-        let (runnable, runnable_streams) = (VecDeque::new(), VecDeque::new());
+        let runnable = VecDeque::new();
+        let runnable_streams = VecDeque::new();
         Self { cache, runnable, runnable_streams, waiting: 0, expected: 0 }
     }
 
@@ -123,7 +125,8 @@ impl Requests {
         let Some(slot) = self.cache.peek(&id) else { return };
         slot.queue.mark_unlisted();
         let CacheSlot { entry: Some(entry), queue, .. } = slot else { return };
-        let (mut served, mut is_preempted) = (0, false);
+        let mut served = 0;
+        let mut is_preempted = false;
         while !is_preempted && queue.serve_first(|request| dispatch.try_serve(entry, request)) {
             served += 1;
             is_preempted = served == REQUESTS_PER_TURN || should_stop(&dispatch.decider.pending);

@@ -39,6 +39,7 @@ use crate::feed::replay;
 use crate::heads::announcer::TermAnnouncer;
 use crate::input::{Input, OwnerRequest};
 use crate::limits::Limits;
+use crate::mutants;
 use crate::projector::Projector;
 use crate::replication::watermark::ReplicationWatermark;
 use crate::status::Progress;
@@ -98,7 +99,8 @@ impl OwnerTask {
             Moves::start(tasks, log.clone(), watermark.clone(), options.shard_client.clone());
         progress.on_term_start(term);
         Trimmer::start(tasks, &log, &options);
-        let (observer, window) = (progress.clone(), limits.consumer_frames_open);
+        let observer = progress.clone();
+        let window = limits.consumer_frames_open;
         runner::start(&options.consumers, &log, &options.shard_client, observer, window, tasks);
         let (replays, replayed) = mpsc::channel(INPUTS_PER_ITERATION);
         let relocation = Relocation::new(moves, watermark, options.shard_client.clone());
@@ -271,7 +273,7 @@ impl OwnerTask {
             self.announcer.announce(&frame);
             relocation.announce(&frame, decider.shard, |it| loader.push_announcement(it));
             self.pipeline.append(&frame, decider.pending.launched_traces())?;
-            if feeds_too_early() {
+            if mutants::is_active("feed-before-commit") {
                 frame.changes.iter().for_each(|change| feed.publish(change, &None, None));
             }
         }
@@ -449,7 +451,8 @@ impl OwnerTask {
             // Update the status before sending replies, so that it includes every acknowledged
             // change.
             let committed = self.dispatch.decider.pending.committed();
-            let (cache, waiting) = (&self.requests.cache, self.waiting());
+            let cache = &self.requests.cache;
+            let waiting = self.waiting();
             self.progress.set_committed(committed, (cache.len(), cache.bytes()), waiting);
             self.commit(in_flight);
             self.held_reads.release(committed).into_iter().for_each(|input| self.route(input));
@@ -500,12 +503,6 @@ impl OwnerTask {
         }
         self.progress.set_projected(projected);
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn feeds_too_early() -> bool {
-    fail::fail_point!("feed-before-commit", |_| true);
-    false
 }
 
 /// The commands of services include logins, erasures, retention and the audit log.

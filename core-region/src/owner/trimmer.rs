@@ -23,6 +23,7 @@ use tasks::Tasks;
 use wire::{Durability, Position, RegionId, Slot};
 
 use super::{OwnerOptions, moves};
+use crate::mutants;
 use consumer::log_tail::CommittedLog;
 
 /// Number of checks for expired rows per retention period.
@@ -88,7 +89,8 @@ impl Trimmer {
             return Ok(true);
         }
         let Some(readers) = self.readers().await? else { return Ok(false) };
-        let passed = if ignores_readers() { committed } else { readers.passed() };
+        let passed =
+            if mutants::is_active("trim-ignores-readers") { committed } else { readers.passed() };
         let mut search = Search::new(trimmed, passed);
         while let Some(slot) = search.next() {
             search.on(slot, self.is_expired(slot, cutoff_ms).await?);
@@ -148,10 +150,4 @@ impl Trimmer {
         region_store.write_mark(*shard, &mark, position).await?;
         Ok(starts.bound(position))
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn ignores_readers() -> bool {
-    fail::fail_point!("trim-ignores-readers", |_| true);
-    false
 }

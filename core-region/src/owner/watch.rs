@@ -70,7 +70,8 @@ impl Watches {
         Watch { conversation, after, users }: Watch<'_>,
         committed: Slot,
     ) {
-        let (head_ver, outbox) = (entry.committed_ver, to.outbox.clone());
+        let head_ver = entry.committed_ver;
+        let outbox = to.outbox.clone();
         // Reply before the first delivery, so that the edge knows where the watch starts.
         reply_watching(entry, to, users, self.restore);
         match after {

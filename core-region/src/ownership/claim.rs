@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use conversation::log::{LogFrame, LogFrameError, LogRow};
 use conversation::shard::{
-    AckBy, Cas, Claimant, FastTakeover, Lease, Op, OpResult, Takeover, TakeoverError, Term, Uptime,
+    AckBy, Cas, Claimant, FastTakeover, Lease, Op, OpResult, Takeover, TakeoverError, Term,
 };
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -15,6 +15,7 @@ use store::{CoreKey, Mark, Store, StoreError};
 use wire::{Era, NodeId, ShardId};
 
 use crate::clock;
+use crate::mutants;
 use crate::projector::project_frames;
 
 /// Maximum number of rows that are rewritten concurrently.
@@ -210,7 +211,10 @@ async fn perform(
             let leases = store.core_leases(shard.zone, region).await?;
             OpResult::Cores { leases, replied_at: clock::now() }
         }
-        Op::WaitUntil { until } => OpResult::Clock(wait_until(until).await),
+        Op::WaitUntil { until } if mutants::is_active("lease-not-waited-for") => {
+            OpResult::Clock(until)
+        }
+        Op::WaitUntil { until } => OpResult::Clock(clock::until(until).await),
         Op::RevokeCores { region, heartbeats: incarnations } => {
             let mut all = Cas::Applied;
             for (incarnation, beat) in incarnations {
@@ -251,13 +255,6 @@ async fn perform(
             OpResult::Cas(store.seal(shard, epoch, nonce, start).await?)
         }
     })
-}
-
-/// Waits until the lease clock reaches `until`. The fail point is for the simulator's mutation
-/// tests and has no effect in other builds.
-async fn wait_until(until: Uptime) -> Uptime {
-    fail::fail_point!("lease-not-waited-for", |_| until);
-    clock::until(until).await
 }
 
 async fn rewrite(

@@ -18,6 +18,7 @@ use topology::placement;
 use wire::{NodeId, ShardId};
 
 use super::{MEMBERSHIP_SETTLE_TIMEOUT, OwnershipOptions};
+use crate::mutants;
 
 /// Interval between checks of whether this core is still isolated.
 const ISOLATION_POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -61,14 +62,15 @@ async fn wait_while_superseded(options: &OwnershipOptions, on_wait: &impl Fn(Nod
     }
 }
 
-/// Returns whether this core sees enough of its zone to trust its view of the membership. The fail
-/// point is for the simulator's mutation tests and has no effect in other builds.
+/// Returns whether this core sees enough of its zone to trust its view of the membership.
 ///
 /// It counts the nodes from which packets are currently arriving, not those considered alive. An
 /// isolated core declares its peers dead one by one, and the last remaining peer would make it
 /// appear connected.
 fn is_connected_to_zone(options: &OwnershipOptions, shard: ShardId) -> bool {
-    fail::fail_point!("isolated-core-claims", |_| true);
+    if mutants::is_active("isolated-core-claims") {
+        return true;
+    }
     placement::is_connected_to_zone(
         &options.world,
         shard.zone,

@@ -19,6 +19,7 @@ use super::claim::{Claim, ClaimError};
 use super::fast_claim::Acquired;
 use super::turns::Turns;
 use super::{DesiredOwner, OwnershipOptions, fast_claim, fence_mode, handover, isolation};
+use crate::mutants;
 use crate::owner::Warmup;
 use crate::shard_table::ShardState;
 use crate::status::{Progress, Stall, StallCause};
@@ -307,7 +308,7 @@ impl Runner {
             let mut neighbours =
                 cores.filter(|node| Some(node.region) == previous_region && is_alive(node));
             if let Some(holder) = owner.or_else(|| neighbours.next())
-                && !skips_release_request()
+                && !mutants::is_active("release-not-requested")
             {
                 tracing::info!(%holder, "timed lease is still being renewed, requesting a handover from its holder");
                 handover::request_claim(&shared.mesh, shard, &holder, None).await;
@@ -398,10 +399,4 @@ async fn read_lease(shared: &OwnershipOptions, shard: ShardId) -> Option<Lease> 
         Some(lease) if lease.owner.as_ref().is_some_and(is_dead) => Some(lease),
         Some(_) | None => shared.store.lease(shard).await.ok(),
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn skips_release_request() -> bool {
-    fail::fail_point!("release-not-requested", |_| true);
-    false
 }

@@ -38,6 +38,7 @@ use self::latest::Readers;
 use super::follower::Followers;
 use crate::heads::Heads;
 use crate::input::{Holder, Turns, holder};
+use crate::mutants;
 use crate::outbox::Outcome;
 use crate::reads::changes::needs_view;
 use crate::reads::inbox::Recent;
@@ -213,7 +214,9 @@ impl Replica {
         as_of: AsOf,
     ) -> Result<bool, StoreError> {
         let Answer::History { messages, .. } = answer else { return Ok(false) };
-        if id.shard.durability == Durability::MultiRegion || serves_lost_messages() {
+        if id.shard.durability == Durability::MultiRegion
+            || mutants::is_active("lost-message-served")
+        {
             return Ok(false);
         }
         // A term loses only its last changes, so one message of each earlier term is checked.
@@ -320,7 +323,7 @@ impl Replica {
         as_of: AsOf,
         floor: u64,
     ) -> Result<bool, StoreError> {
-        if skips_completeness_check() {
+        if mutants::is_active("incomplete-page-served") {
             return Ok(true);
         }
         match self.live.store.messages(conversation, seq, seq).await?.first() {
@@ -434,9 +437,9 @@ impl ExpectedContent {
     /// Returns whether the response is complete.
     fn accepts(self, answer: &Answer, as_of: AsOf) -> bool {
         match (self, answer) {
-            _ if skips_completeness_check() => true,
+            _ if mutants::is_active("incomplete-page-served") => true,
             (Self::Messages(page), Answer::History { messages, has_more, .. }) => {
-                page.is_contiguous(messages, *has_more || assumes_truncation())
+                page.is_contiguous(messages, *has_more || mutants::is_active("short-page-served"))
             }
             (Self::Changes { after_ver }, Answer::Changes { changes, .. }) => {
                 let has_views = changes.iter().any(|it| needs_view(&it.change.event));
@@ -445,22 +448,4 @@ impl ExpectedContent {
             (Self::Messages(_) | Self::Changes { .. } | Self::Others, _) => true,
         }
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn skips_completeness_check() -> bool {
-    fail::fail_point!("incomplete-page-served", |_| true);
-    false
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn assumes_truncation() -> bool {
-    fail::fail_point!("short-page-served", |_| true);
-    false
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn serves_lost_messages() -> bool {
-    fail::fail_point!("lost-message-served", |_| true);
-    false
 }

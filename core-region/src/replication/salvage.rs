@@ -21,6 +21,7 @@ use wire::command::Refusal;
 use wire::{ConversationId, Epoch, NodeId, Position, RegionId, ShardId};
 
 use crate::input::{Input, OwnerRequest};
+use crate::mutants;
 use crate::outbox::{Outbox, Outgoing};
 use crate::status::Progress;
 
@@ -138,7 +139,9 @@ impl Salvager {
     /// Reads the remaining stranded rows ahead of their recovery, by running a copy of the salvage
     /// that writes nothing.
     async fn read_revisions(&self, mut dry_run: Salvage) -> Result<FinalRevisions, StepError> {
-        fail::fail_point!("salvage-republishes", |_| Ok(FinalRevisions::default()));
+        if mutants::is_active("salvage-republishes") {
+            return Ok(FinalRevisions::default());
+        }
         let mut revisions = FinalRevisions::default();
         while let Some(step) = dry_run.next() {
             let result = match step {
@@ -146,8 +149,11 @@ impl Salvager {
                     let rows = self.store.at(region).read_log(self.shard, from, limit).await?;
                     SalvageResult::OldRows(rows)
                 }
-                SalvageOp::Recover { rows } => {
-                    for row in rows.iter().take(observed_rows_max()) {
+                SalvageOp::Recover { mut rows } => {
+                    if mutants::is_active("salvage-misses-late-edits") {
+                        rows.truncate(4);
+                    }
+                    for row in &rows {
                         revisions.observe(&LogFrame::from_row(row)?);
                     }
                     SalvageResult::Recovered
@@ -287,10 +293,4 @@ fn requests(
         first_seq,
     });
     requests.collect()
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn observed_rows_max() -> usize {
-    fail::fail_point!("salvage-misses-late-edits", |_| 4);
-    usize::MAX
 }

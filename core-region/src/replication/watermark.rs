@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::{Durability, Position, RegionId, ShardId, Slot};
 
+use crate::mutants;
 use crate::replication::follower::{committed_slot, follower_slot};
 use consumer::Projected;
 use consumer::log_tail::CommittedLog;
@@ -50,7 +51,7 @@ impl ReplicationWatermark {
             zone.iter().copied().filter(|region| *region != local_region).collect();
         if log.shard.durability == Durability::MultiRegion
             || others.is_empty()
-            || skips_replication_wait()
+            || mutants::is_active("move-skips-replication")
         {
             let (watermark, projected) = (log.projected.watch(), log.projected.clone());
             return Self { requested: None, watermark, projected };
@@ -80,12 +81,6 @@ impl ReplicationWatermark {
         }
         *self.watermark.borrow() >= slot
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn skips_replication_wait() -> bool {
-    fail::fail_point!("move-skips-replication", |_| true);
-    false
 }
 
 struct Poll {
@@ -143,7 +138,7 @@ pub(crate) async fn all_replicas_caught_up(
     shard: ShardId,
     zone: &[RegionId],
 ) -> bool {
-    if skips_replication_wait() {
+    if mutants::is_active("move-skips-replication") {
         return true;
     }
     let until = Instant::now() + REPLICATION_TIMEOUT;

@@ -230,7 +230,7 @@ pub(crate) async fn view(
                 && id.kind.has_roles()
                 && shared.env.world.shows_directory(&user.actor) =>
         {
-            // Whoever may join an open group sees it without its members.
+            // A user who may join an open group sees it without its members.
             let listing = read(Query::Listing { is_admin: false }).await;
             listing.map_err(|other| if other.code.is_retryable() { other } else { refusal })
         }

@@ -19,6 +19,7 @@ use wire::limits::HTTP_BODY_BYTES;
 use wire::service::{ACCOUNTS, CallHead, Caller, DEVICES_HEADER};
 use wire::{DeviceId, ErrorCode, UserId};
 
+use super::push::call_push;
 use crate::client::mqtt::table_write;
 use crate::extract::{PathParams, User};
 use crate::problem::Refused;
@@ -167,33 +168,6 @@ async fn delete_mqtt_session(
     let write = table_write(wire::mqtt::DELETED_DEVICE_KEY, None, None);
     shared.route.call(stream, OwnerRequest::Write(actor, write)).await?;
     Ok(())
-}
-
-/// Calls the push service and returns the response body, or `None` if no node runs the service.
-pub(super) async fn call_push(
-    shared: &Shared,
-    actor: &Actor,
-    operation: &str,
-    path: Vec<String>,
-    body: Bytes,
-) -> Result<Option<Bytes>, Refused> {
-    if !calls::is_offered(&shared.env.mesh, "push") {
-        return Ok(None);
-    }
-    let caller = Some(Caller { actor: actor.clone(), roles: Vec::new() });
-    let public_url = shared.env.public_url.clone();
-    let head = CallHead {
-        caller,
-        path,
-        public_url,
-        ..CallHead::new("push", operation, actor.tenant.clone())
-    };
-    let call = calls::call(&shared.env.world, &shared.env.mesh, head, calls::body(body));
-    let mut reply = match Box::pin(call).await {
-        Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(None),
-        reply => reply?,
-    };
-    Ok(Some(calls::read(&mut reply.body, HTTP_BODY_BYTES).await?))
 }
 
 fn region_state(shared: &Shared, actor: &Actor) -> Result<(Arc<dyn SoftState>, UserKey), Refused> {

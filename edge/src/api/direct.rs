@@ -24,6 +24,7 @@ use super::conversations::{VIEW, check_conversation_quota, check_encryption, gro
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, User, user_id};
 use crate::known_users;
+use crate::mutants;
 use crate::own_membership::{self, Membership};
 use crate::problem::Refused;
 use crate::route::OwnerRequest;
@@ -132,7 +133,7 @@ impl Pair<'_> {
 
     /// Places the conversation in `shard` unless it has a place. Also returns its view if it exists.
     async fn find(&self, shard: Option<ShardId>) -> Result<(Place, Option<Answer>), Refusal> {
-        if let Some(shard) = shard.filter(|_| skips_record()) {
+        if let Some(shard) = shard.filter(|_| mutants::is_active("pair-record-skipped")) {
             let id = ConversationId { shard, ..self.record };
             return Ok((Place { id, is_new: true, blocks: Vec::new() }, None));
         }
@@ -211,10 +212,4 @@ impl Pair<'_> {
             Err(refusal) => Err(refusal.into()),
         }
     }
-}
-
-/// A fault that the simulator injects to test its checker. Always false in other builds.
-fn skips_record() -> bool {
-    fail::fail_point!("pair-record-skipped", |_| true);
-    false
 }

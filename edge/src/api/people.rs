@@ -22,8 +22,8 @@ use wire::person::Profile;
 use wire::presence::Privacy;
 use wire::{ConversationId, ErrorCode, UserId};
 
-use super::devices::call_push;
 use super::directory;
+use super::push::call_push;
 use crate::auth::roles::EmailReport;
 use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, user_id, user_list};
 use crate::problem::Refused;

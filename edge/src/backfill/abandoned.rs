@@ -1,7 +1,7 @@
-//! Checks whether a client's position is in a history that a failover or a restore has abandoned.
-//! Such a position may exist in the current history too, but name a different change.
+//! Reads what [`Origin::judge`] needs to check a client's position after a failover or a restore.
 
-use conversation::delivery::cursor::{CLOCK_SKEW_MS, ReceivedUpTo};
+use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, ReceivedUpTo};
+use conversation::delivery::origin::{Found, Origin, Verdict};
 use wire::change::Change;
 use wire::client::request::SyncAfter;
 use wire::command::{Answer, Query, Refusal};
@@ -15,17 +15,6 @@ use crate::problem::internal;
 
 /// A position beyond every head, to which the backfill responds with `sync.reset`.
 pub(crate) const ABANDONED: SyncAfter = SyncAfter::Ver(u64::MAX);
-
-/// The known facts about the history in which a client reached a position.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Origin {
-    /// Its era, if there has been a restore since.
-    pub(crate) era: Option<Era>,
-    /// The epoch at the position.
-    pub(crate) epoch: Option<Epoch>,
-    /// A time at which it was current, if the epoch is unknown and a failover can lose changes.
-    pub(crate) current_ms: Option<u64>,
-}
 
 impl Backfills {
     /// Returns the origin of a position with this `epoch`, or else the one that the session's ticket
@@ -58,11 +47,7 @@ impl Backfills {
         origin: Origin,
     ) -> bool {
         let head = self.route.interest(&id, |interest| interest.reported_head_from(&id, after));
-        head.is_some_and(|head| {
-            origin.era.is_none()
-                && origin.epoch.is_none_or(|epoch| epoch == head.epoch)
-                && origin.current_ms.is_none_or(|ms| head.ts_ms <= ms || head.epoch == Epoch(1))
-        })
+        head.is_some_and(|head| origin.is_valid_up_to(head))
     }
 
     /// Returns the position to continue from: `after` if it is valid, an earlier one if that is in
@@ -90,20 +75,20 @@ impl Backfills {
             }
             _ => return Err(internal()),
         };
-        let Some(change) = change else {
-            // If the message has expired or is hidden, so are all that the position skips.
-            return Ok(if number > head || origin.era.is_some() { ABANDONED } else { after });
+        let found = match &change {
+            Some(it) => Found::Change(ChangeAt { ver: it.ver, epoch: it.epoch, ts_ms: it.ts_ms }),
+            None if number > head => Found::BeyondHead,
+            None => Found::Hidden,
         };
         let restore = self.env.restore_of(&session.actor.tenant).unwrap_or_default();
-        if origin.era.is_some_and(|era| !restore.is_shared(era, change.epoch, change.ts_ms))
-            || origin.epoch.is_some_and(|epoch| epoch < change.epoch)
-        {
-            return Ok(ABANDONED);
-        }
-        let Some(ts_ms) = origin.current_ms.filter(|ms| *ms < change.ts_ms) else {
-            return Ok(after);
+        let doubtful = match origin.judge(found, restore) {
+            Verdict::Valid => return Ok(after),
+            Verdict::Abandoned => return Ok(ABANDONED),
+            Verdict::ValidUntil(ts_ms) => {
+                let change = change.expect("only a change has a time");
+                self.count_doubtful(&change, ts_ms).await?
+            }
         };
-        let doubtful = self.count_doubtful(&change, ts_ms).await?;
         Ok(match after {
             SyncAfter::Seq(_) | SyncAfter::Ver(_) if doubtful > SYNC_CHANGES => ABANDONED,
             SyncAfter::Seq(seq) => SyncAfter::Seq(seq.saturating_sub(doubtful)),

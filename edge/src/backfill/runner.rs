@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use conversation::delivery::origin::Origin;
 use conversation::delivery::{
     ChangePosition, Deliverable, Pause, Progress, Pushed, RejoinOutcome, Settling, StartAt,
 };
@@ -22,7 +23,6 @@ use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, ErrorCode};
 
 use super::Backfills;
-use super::abandoned::Origin;
 use super::ended::{Replay, SharedNotes};
 use super::job::{Job, PAGE_SIZE, Step};
 use super::page;

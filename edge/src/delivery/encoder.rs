@@ -18,9 +18,9 @@ use super::retractions::{Context, Held, Recording};
 use crate::auth::erased::ErasedUsers;
 use crate::client::Session;
 use crate::client::history_access::Access;
+use crate::outbox::Lane;
 use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
-use crate::outbox::lanes::Lane;
 use crate::outbox::memory::Memory;
 use crate::outbox::sent::ChangeId;
 use crate::outbox::{self, Queued};
@@ -141,10 +141,12 @@ impl EncodedEvent {
             return Pushed::Full;
         }
         if let Event::User(UserEvent::Joined(joined)) = event {
-            let (id, ver) = (joined.conversation, joined.at_ver);
+            let id = joined.conversation;
+            let ver = joined.at_ver;
             effects.memberships.push((session.clone(), Membership::Joined, id, ver));
         } else if let Event::User(UserEvent::Left(left)) = event {
-            let (id, ver) = (left.conversation, left.at_ver);
+            let id = left.conversation;
+            let ver = left.at_ver;
             effects.memberships.push((session.clone(), Membership::Left, id, ver));
         }
         if conversation.kind == ConversationKind::User
@@ -196,7 +198,8 @@ impl EncodedEvent {
     pub(crate) fn track_history_access(&self, session: &Session) {
         let (Delivery { change, view, .. }, known) = (&self.delivery, &session.history_access);
         if let Event::User(UserEvent::Joined(joined)) = &change.event {
-            let (joined_seq, ver) = (joined.joined_seq, joined.at_ver.saturating_sub(1));
+            let joined_seq = joined.joined_seq;
+            let ver = joined.at_ver.saturating_sub(1);
             known.record(joined.conversation, Access { joined_seq, visibility: None, ver });
         } else if let Event::MembersChanged(changed) = &change.event
             && let Sight::Joined(_) =

@@ -59,15 +59,15 @@ impl Interest {
     /// or deleted. Changes that exist but have not arrived yet are assumed to be edits.
     pub(crate) fn oldest_current_ver(&self, conversation: &ConversationId) -> Option<u64> {
         let entry = self.conversations.get(conversation)?;
-        let known = entry.watched.head_ver().max(entry.shown_ver);
+        let known = entry.watched.head_ver().max(entry.marks.shown());
         let undelivered = if known > entry.watched.last()? { known } else { 0 };
-        Some(entry.revised_ver?.max(undelivered))
+        Some(entry.marks.text_current()?.max(undelivered))
     }
 
     /// Returns whether the feed has delivered the owner's current history up to `ver`.
     pub(crate) fn has_delivered(&self, conversation: &ConversationId, ver: u64) -> bool {
         let Some(entry) = self.conversations.get(conversation) else { return false };
-        let may_fork = entry.replay_ver == u64::MAX
+        let may_fork = entry.marks.is_replay_pending()
             || entry.head.is_some_and(|head| Some(head.epoch) > entry.watched.epoch());
         !may_fork && entry.watched.last() >= Some(ver)
     }
@@ -76,7 +76,7 @@ impl Interest {
     /// delivered.
     pub(crate) fn is_preview_outdated(&self, item: &InboxItem) -> bool {
         let entry = self.conversations.get(&item.conversation);
-        entry.is_some_and(|entry| item.preview_ver < entry.last_revision_ver)
+        entry.is_some_and(|entry| entry.marks.is_revised_after(item.preview_ver))
     }
 
     /// Returns the position of a conversation's last change, or `None` until the owner has confirmed
@@ -110,7 +110,7 @@ impl Interest {
     pub(crate) fn highest_shown_ver(&self, conversation: &ConversationId) -> u64 {
         let entry = self.conversations.get(conversation);
         let watched =
-            entry.map_or(0, |entry| entry.watched.last().unwrap_or(0).max(entry.shown_ver));
+            entry.map_or(0, |entry| entry.watched.last().unwrap_or(0).max(entry.marks.shown()));
         watched.max(self.recently_shown.get(conversation))
     }
 
@@ -132,6 +132,6 @@ impl Interest {
             (&session.actor.tenant, &session.actor.user) == (&user.tenant, &user.user)
         };
         let (ChangePosition { ver, seq }, epoch) = entry.watched.seen_by(is_users_session)?;
-        (entry.shown_ver <= ver).then_some(AsOf { ver, seq, epoch })
+        (entry.marks.shown() <= ver).then_some(AsOf { ver, seq, epoch })
     }
 }

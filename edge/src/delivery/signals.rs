@@ -10,9 +10,9 @@ use super::Interest;
 use super::effects::Effects;
 use super::recipient::Recipient;
 use crate::client::receipts::{self, Visibility};
+use crate::outbox::Lane;
 use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
-use crate::outbox::lanes::Lane;
 use crate::outbox::{Bound, Queued};
 
 impl Interest {

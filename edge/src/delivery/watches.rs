@@ -8,6 +8,7 @@ use wire::stream::ToOwner;
 
 use super::relayed::Source;
 use super::{Entry, Interest};
+use crate::mutants;
 use crate::route::feed::Watches;
 
 /// Maximum number of users in one watch. The rest follow in further watches.
@@ -44,7 +45,7 @@ impl Watches for Interest {
                 entry.watched.build_request(rid, USERS_PER_WATCH);
             self.pending.insert(rid, conversation);
             if after_ver.is_some() {
-                entry.replay_ver = u64::MAX;
+                entry.marks.on_replay_requested();
             }
             let relayed = entry.source == Source::Relay;
             frames.push(ToOwner::Watch {
@@ -69,7 +70,9 @@ impl Watches for Interest {
         self.pending.clear();
         self.unwatch.clear();
         self.relay = None;
-        let is_lost = |entry: &Entry| loses_interest() && entry.watched.is_established();
+        let is_lost = |entry: &Entry| {
+            mutants::is_active("subscription-lost") && entry.watched.is_established()
+        };
         self.dirty = self
             .conversations
             .iter()
@@ -111,7 +114,7 @@ impl Watches for Interest {
         self.unwatch.retain(|unwatched| *unwatched != conversation);
         self.conversations.insert(conversation, entry);
         self.note_if_idle(&conversation);
-        if !ignores_moves() {
+        if !mutants::is_active("move-not-followed") {
             self.mark_dirty(conversation);
         }
     }
@@ -125,7 +128,7 @@ impl Watches for Interest {
                     let is_needed =
                         self.encoder.as_ref().is_some_and(|it| it.has_waiting(conversation));
                     if now.duration_since(since) >= linger && !is_needed {
-                        self.recently_shown.record(&conversation, entry.shown_ver);
+                        self.recently_shown.record(&conversation, entry.marks.shown());
                         self.leave_relay(&conversation);
                         // Only an established watch needs an unwatch. This keeps the queue short
                         // while no stream is open.
@@ -154,21 +157,9 @@ impl Watches for Interest {
 
     fn note_shown(&mut self, conversation: &ConversationId, ver: u64) {
         if let Some(entry) = self.conversations.get_mut(conversation) {
-            entry.shown_ver = entry.shown_ver.max(ver);
+            entry.marks.on_shown(ver);
         } else {
             self.recently_shown.record(conversation, ver);
         }
     }
-}
-
-/// A fault that the simulator injects to test its checker. Always false in other builds.
-fn loses_interest() -> bool {
-    fail::fail_point!("subscription-lost", |_| true);
-    false
-}
-
-/// Like [`loses_interest`].
-fn ignores_moves() -> bool {
-    fail::fail_point!("move-not-followed", |_| true);
-    false
 }

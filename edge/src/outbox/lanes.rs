@@ -7,20 +7,11 @@ use std::collections::{BTreeSet, VecDeque};
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
 
+use super::Lane;
 use super::encoded::Encoded;
 use super::memory::Load;
 use super::{Pushed, Queued};
 use crate::options::Limits;
-
-/// The priority of an event, highest first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lane {
-    /// Conversation changes and control events.
-    Messages,
-    Receipts,
-    Presence,
-    Typing,
-}
 
 /// The capacity of an outbox.
 #[derive(Clone, Copy, Debug)]

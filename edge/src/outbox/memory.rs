@@ -19,8 +19,8 @@ use parking_lot::Mutex;
 use wire::TenantId;
 use wire::command::Actor;
 
+use super::Lane;
 use super::Queued;
-use super::lanes::Lane;
 use crate::admission::shedding::Shedding;
 
 /// One user may hold `1 / SHARES` of the free memory.

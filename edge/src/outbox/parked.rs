@@ -1,9 +1,9 @@
 //! The state of an outbox between two long polls. It keeps only the events that the next poll cannot
 //! recover from its cursor or from a presence snapshot.
 
+use super::Lane;
 use super::Outbox;
 use super::encoded::Encoded;
-use super::lanes::Lane;
 
 pub(super) const RECOVERABLE: [Lane; 2] = [Lane::Messages, Lane::Presence];
 

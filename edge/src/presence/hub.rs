@@ -20,6 +20,7 @@ use wire::stream::{FromPresenceHub, PRESENCE_USERS_PER_FRAME, ToPresenceHub};
 use wire::{NodeId, NodeRole, RegionId, TenantId};
 
 use super::{link, placement};
+use crate::mutants;
 
 /// How long the edges have to report their users to a new hub. Until then, the hub reports no user
 /// as offline.
@@ -144,7 +145,7 @@ impl HubService {
         let mut members = self.mesh.membership();
         let died = members.wait_for(|members| !members.is_alive(&peer));
         let _ = tokio::time::timeout(RECONNECT_GRACE, died).await;
-        if !keeps_stale_presence() {
+        if !mutants::is_active("stale-presence-kept") {
             self.update(|state| state.hub.remove_stream(stream));
         }
     }
@@ -198,7 +199,7 @@ impl HubService {
                 for (user, presence) in users.into_iter().filter(|(user, _)| may_serve(&user.0)) {
                     state.hub.report_local(stream, user, presence);
                 }
-                if is_all && !keeps_stale_presence() {
+                if is_all && !mutants::is_active("stale-presence-kept") {
                     state.hub.complete_snapshot(stream);
                 }
             }
@@ -320,10 +321,4 @@ impl link::HubClient for RemoteRegion {
             }
         });
     }
-}
-
-/// A fault that the simulator injects to test its checker. Always false in other builds.
-fn keeps_stale_presence() -> bool {
-    fail::fail_point!("stale-presence-kept", |_| true);
-    false
 }

@@ -15,9 +15,9 @@ use wire::limits::PRESENCE_WATCHES;
 use wire::{ErrorCode, UserId};
 
 use crate::client::Session;
+use crate::outbox::Lane;
 use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
-use crate::outbox::lanes::Lane;
 use crate::outbox::{Bound, Queued};
 
 /// If the hub has not reported a user after this time, the user is reported as offline.

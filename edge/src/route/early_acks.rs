@@ -52,7 +52,8 @@ async fn serve<F: Feed>(
     backoff: &mut Backoff,
 ) -> Option<()> {
     let mut channel = mesh.open(voter, Purpose::Commits(link.shard)).await.ok()?;
-    let (mut requested, mut committed) = (None, Position::default());
+    let mut requested = None;
+    let mut committed = Position::default();
     loop {
         let confirmed = link.requests().confirmed(committed);
         for (rid, ack) in confirmed {

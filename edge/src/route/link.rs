@@ -98,7 +98,8 @@ impl<F: Feed> Link<F> {
     pub(crate) fn interest<T>(&self, work: impl FnOnce(&mut F::Watches) -> T) -> T {
         let mut interest = self.interest.lock();
         let result = work(&mut interest);
-        let (to_owner, to_relay) = (interest.has_frames(), interest.has_frames_to_relay());
+        let to_owner = interest.has_frames();
+        let to_relay = interest.has_frames_to_relay();
         drop(interest);
         if to_owner {
             self.wake();
@@ -119,7 +120,8 @@ impl<F: Feed> Link<F> {
     }
 
     pub(crate) fn status(&self) -> LinkStatus {
-        let (pending, watched) = (self.requests().len(), self.watched());
+        let pending = self.requests().len();
+        let watched = self.watched();
         LinkStatus { shard: self.shard, owner: self.owner(), pending, watched }
     }
 

@@ -17,6 +17,7 @@ use wire::version::Feature;
 use wire::{ConversationId, Position, TenantId, UserId};
 
 use super::{OwnerRequest, Reply};
+use crate::mutants;
 
 /// Maximum number of requests in flight.
 const WINDOW: usize = 1_024;
@@ -132,9 +133,12 @@ impl Requests {
     /// Returns the acks that a voter's mark confirms, in send order. It omits those that would
     /// overtake the response to a command of their user and conversation.
     pub(super) fn confirmed(&self, mark: Position) -> Vec<(u64, Ack)> {
-        let is_confirmed = |(at, _): &&(Position, Ack)| confirms(mark, *at) || skips_confirmation();
+        let is_confirmed = |(at, _): &&(Position, Ack)| {
+            confirms(mark, *at) || mutants::is_active("provisional-ack-released")
+        };
         let last = self.provisional.iter().rfind(|(_, it)| is_confirmed(it)).map(|(rid, _)| *rid);
-        let (mut acks, mut blocked) = (Vec::new(), HashSet::new());
+        let mut acks = Vec::new();
+        let mut blocked = HashSet::new();
         let requests = self.window.outstanding().take_while(|(rid, ..)| Some(*rid) <= last);
         for (rid, conversation, Waiter { writer, .. }) in requests {
             match self.provisional.get(&rid).filter(is_confirmed) {
@@ -203,12 +207,6 @@ impl Requests {
 
 fn requester(actor: &Actor) -> (TenantId, UserId) {
     (actor.tenant.clone(), actor.user.clone())
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn skips_confirmation() -> bool {
-    fail::fail_point!("provisional-ack-released", |_| true);
-    false
 }
 
 #[cfg(test)]

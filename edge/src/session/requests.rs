@@ -177,7 +177,8 @@ fn dispatch(
         }
         RequestBody::Receipt { conversation, kind, seq, thread: Some(root) } => {
             session.begin_requests(1);
-            let (dispatcher, session) = (sessions.dispatcher.clone(), session.clone());
+            let dispatcher = sessions.dispatcher.clone();
+            let session = session.clone();
             sessions.env.tasks.spawn_until_stop("receipt", async move {
                 let actor = &session.actor;
                 let sent =

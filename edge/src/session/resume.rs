@@ -24,6 +24,7 @@ use super::peers;
 use crate::backfill;
 use crate::client::Session;
 use crate::client::backfill_queue::BackfillRequest;
+use crate::mutants;
 use crate::outbox::frame::{self, Echo};
 use crate::route::feed::Watches as _;
 
@@ -62,7 +63,7 @@ pub(super) async fn resume(
         Ok(device) => {
             sessions.presences.end_resume(&session, device);
             metrics::counter!("hearth_edge_resumes_total", "outcome" => "resumed").increment(1);
-            if injects_lost_interest() {
+            if mutants::is_active("subscription-lost-on-resume") {
                 for conversation in after.keys() {
                     sessions.route.interest(conversation, |interest| interest.take(conversation));
                 }
@@ -84,12 +85,6 @@ pub(super) async fn resume(
             session.outbox.settle(Settling::stop_waiting);
         }
     }
-}
-
-/// A fault that the simulator injects to test its checker. Always false in other builds.
-fn injects_lost_interest() -> bool {
-    fail::fail_point!("subscription-lost-on-resume", |_| true);
-    false
 }
 
 /// Verifies and redeems a ticket, which ends its session.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use limits::{Capacity, Pool};
 use telemetry::queue;
 use tokio::sync::Notify;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 use wire::command::{Answer, Refusal, UserCommand};
 use wire::{ConversationId, ErrorCode, TenantId, UserId, codec};
 
@@ -19,7 +19,7 @@ use crate::client::Session;
 use crate::client::send_queues::QueuedCommand;
 use crate::route::OwnerRequest;
 use crate::send_check::{self, Candidate};
-use reorder::ReorderBuffer;
+use reorder::{ReorderBuffer, State};
 
 /// The bytes of the checked sends that have no response yet. They outlive their sessions.
 const BYTES: Capacity = Capacity::new(256 << 20).per_tenant(32 << 20).per_user(4 << 20);
@@ -76,6 +76,7 @@ fn forward(
     sessions.route.submit(conversation, request, queued.reply);
 }
 
+/// Handles the queued commands of one conversation, until none is left and no retry is expected.
 async fn drain(
     sessions: Arc<Sessions>,
     session: Arc<Session>,
@@ -83,64 +84,89 @@ async fn drain(
     pushed: Arc<Notify>,
 ) {
     let queues = &session.send_queues;
-    let mut buffer = ReorderBuffer::<QueuedCommand>::new();
-    // A retryable error also fails the commands behind it, or they would overtake its retry.
-    let mut failure: Option<Refusal> = None;
-    let mut deadline = None;
+    let mut buffer = ReorderBuffer::new();
     loop {
-        while let Some(ready) = buffer.pop(|id| queues.contains(&conversation, id)) {
-            release(&sessions, &session, conversation, ready, deadline.is_some()).await;
+        while let Some(held) = buffer.pop(Instant::now(), |id| queues.contains(&conversation, id)) {
+            release(&sessions, &session, conversation, held).await;
         }
-        deadline = buffer.deadline();
-        let Some(mut queued) = queues.pop(&conversation, deadline.is_some()) else {
-            let Some(deadline) = deadline else { return };
-            failure = None;
-            let _ = timeout_at(deadline, pushed.notified()).await;
-            continue;
-        };
-        let id = queued.id().cloned();
-        if let Some(refusal) = failure.clone() {
-            fail(&sessions, &session, conversation, queued, refusal);
-        } else {
-            let prepared = prepare(&sessions, &session, conversation, &mut queued).await;
-            let Some(result) = prepared.transpose() else {
-                if let Some(attempt) = queued.attempt.as_ref().filter(|_| deadline.is_some()) {
-                    attempt.stop_clock();
-                }
-                buffer.push(id, queued);
-                continue;
-            };
-            failure = result.as_ref().err().filter(|it| it.code.is_retryable()).cloned();
-            (queued.reply)(result);
-        }
-        match &failure {
-            Some(refusal) if refusal.code == ErrorCode::CheckUnavailable || deadline.is_some() => {
-                for held in buffer.expect_retry(id) {
-                    fail(&sessions, &session, conversation, held, refusal.clone());
-                }
+        let deadline = buffer.deadline();
+        // While a gap is open the queue must stay, or later commands would bypass the buffer.
+        match (queues.pop(&conversation, deadline.is_some()), deadline) {
+            (Some(queued), _) => {
+                handle(&sessions, &session, conversation, queued, &mut buffer).await
             }
-            Some(_) | None => buffer.remove_gap(id.as_ref()),
+            (None, Some(deadline)) => {
+                buffer.on_queue_empty();
+                _ = timeout_at(deadline, pushed.notified()).await;
+            }
+            (None, None) => return,
         }
     }
 }
 
-/// Submits a command that leaves the reorder buffer. The wait behind a gap is part of its check.
-async fn release(
+/// Submits, holds or fails one command, according to the buffer's state.
+async fn handle(
     sessions: &Sessions,
     session: &Session,
     conversation: ConversationId,
     mut queued: QueuedCommand,
-    was_held: bool,
+    buffer: &mut ReorderBuffer<QueuedCommand>,
 ) {
-    if was_held {
-        if let Some(attempt) = &queued.attempt {
-            attempt.restart_clock(Duration::ZERO);
+    let id = queued.id().cloned();
+    let refusal = match buffer.state() {
+        State::Failing(refusal) => {
+            fail(sessions, session, conversation, queued, refusal.clone());
+            refusal
         }
-        // The sender may have been suspended or erased during the wait.
-        if let Err(refusal) = Box::pin(sessions.auth.check_account(&session.actor)).await {
-            return (queued.reply)(Err(refusal));
-        }
+        state => match prepare(sessions, session, conversation, &mut queued).await {
+            Ok(None) if state == State::Open => {
+                return forward_checked(sessions, session, conversation, queued);
+            }
+            Ok(None) => {
+                if let Some(attempt) = &queued.attempt {
+                    attempt.stop_clock();
+                }
+                return buffer.hold(id, queued, Instant::now());
+            }
+            Ok(Some(earlier_ack)) => {
+                (queued.reply)(Ok(earlier_ack));
+                return buffer.on_final_result(id.as_ref(), Instant::now());
+            }
+            Err(refusal) => {
+                (queued.reply)(Err(refusal.clone()));
+                refusal
+            }
+        },
+    };
+    for held in buffer.on_error(id, &refusal, Instant::now()) {
+        fail(sessions, session, conversation, held, refusal.clone());
     }
+}
+
+/// Submits a command that was held behind a gap. That wait is part of its check.
+async fn release(
+    sessions: &Sessions,
+    session: &Session,
+    conversation: ConversationId,
+    held: QueuedCommand,
+) {
+    if let Some(attempt) = &held.attempt {
+        attempt.restart_clock(Duration::ZERO);
+    }
+    // The sender may have been suspended or erased during the wait.
+    match Box::pin(sessions.auth.check_account(&session.actor)).await {
+        Ok(()) => forward_checked(sessions, session, conversation, held),
+        Err(refusal) => (held.reply)(Err(refusal)),
+    }
+}
+
+fn forward_checked(
+    sessions: &Sessions,
+    session: &Session,
+    conversation: ConversationId,
+    mut queued: QueuedCommand,
+) {
+    // A mentioned user may have been erased while the command waited.
     sessions.auth.erased.anonymize(&session.actor.tenant, &mut queued.command);
     forward(sessions, session, conversation, queued);
 }
@@ -152,7 +178,8 @@ async fn prepare(
     conversation: ConversationId,
     queued: &mut QueuedCommand,
 ) -> Result<Option<Answer>, Refusal> {
-    let (actor, command) = (&session.actor, &mut queued.command);
+    let actor = &session.actor;
+    let command = &mut queued.command;
     if let UserCommand::Send(draft) = command {
         attachments::resolve(&sessions.env, actor, conversation, draft).await?;
     }

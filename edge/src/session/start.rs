@@ -73,7 +73,8 @@ async fn attach(
     on_progress: Option<ProgressCallback>,
     ready: oneshot::Sender<Infallible>,
 ) {
-    let (sessions, session) = (&sessions, &session);
+    let sessions = &sessions;
+    let session = &session;
     let actor = &session.actor;
     let Some(stream) = sessions.env.world.user_stream_id(&actor.tenant, &actor.user) else {
         return;
@@ -231,7 +232,9 @@ async fn read_inbox(
     session: &Session,
     stream: ConversationId,
 ) -> Result<Listing, Refusal> {
-    let (mut all, mut after, mut first_ver) = (Vec::new(), None, None);
+    let mut all = Vec::new();
+    let mut after = None;
+    let mut first_ver = None;
     loop {
         let query = Query::Inbox { after, limit: 0 };
         let answer = sessions.route.query(stream, Some(session.actor.clone()), query).await?;

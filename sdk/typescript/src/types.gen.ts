@@ -4851,7 +4851,7 @@ export interface components {
             frozen: boolean;
             /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
-            /** @description How users become members. Absent if it is `invite`. */
+            /** @description The group's join policy. Absent if it is `invite`. */
             join_policy?: components["schemas"]["JoinPolicy"];
             /** @description The kind of conversation. */
             kind: components["schemas"]["ConversationKind"];

@@ -1,4 +1,4 @@
-// What a team meets every day: links to groups, notifications, and a colleague who leaves.
+// Everyday use by a team: links to groups, notifications, and a colleague who leaves.
 
 import { expect } from "@playwright/test";
 import { PASSWORD, test } from "../chat/support/team.ts";

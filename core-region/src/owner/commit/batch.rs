@@ -15,6 +15,7 @@ use wire::receipt::Receipt;
 use wire::{ConversationKind, Epoch, Slot};
 
 use super::spans::CommitSpans;
+use crate::mutants;
 use crate::outbox::{Outbox, Outcome};
 use crate::votes::Traces;
 
@@ -187,7 +188,9 @@ impl Pending {
     /// call has confirmed the term, so that the reply is linearizable.
     pub(crate) fn reply_confirmed(&mut self, after: Option<Slot>, reply: PendingReply) {
         // A frame that has not been launched yet is committed by such a check.
-        if after.is_some_and(|after| after >= self.next_launch()) || skips_confirmation() {
+        if after.is_some_and(|after| after >= self.next_launch())
+            || mutants::is_active("answer-unfenced")
+        {
             self.reply_after(after, reply);
         } else {
             self.unconfirmed.push_back((after, reply));
@@ -286,12 +289,6 @@ impl Pending {
         self.changes -= committed.frame.changes.len();
         Some(committed)
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn skips_confirmation() -> bool {
-    fail::fail_point!("answer-unfenced", |_| true);
-    false
 }
 
 #[cfg(test)]

@@ -173,7 +173,8 @@ impl Pipeline {
         let row = self.owner.append(frame.to_bytes())?;
         debug_assert_eq!(row.at, frame.at());
         if let Some(collector) = self.collector.clone() {
-            let (row, committed) = (row.clone(), self.owner.committed().slot);
+            let row = row.clone();
+            let committed = self.owner.committed().slot;
             self.ballots.push(Box::pin(async move {
                 (row.at.slot, collector.collect_for_frame(row, traces, committed).await)
             }));
@@ -185,7 +186,8 @@ impl Pipeline {
     }
 
     fn write(&self, row: LogRow, retries: u32) {
-        let (store, shard) = (self.store.clone(), self.shard);
+        let store = self.store.clone();
+        let shard = self.shard;
         self.appends.push(Box::pin(async move {
             if retries > 0 {
                 tokio::time::sleep(RETRY_BACKOFF * 2u32.pow((retries - 1).min(DOUBLINGS_MAX)))
@@ -226,7 +228,8 @@ impl Pipeline {
 
     /// Returns the progress of commits and fence reads. The caller adds the other kinds of work.
     pub(in crate::owner) fn activity(&self) -> Activity {
-        let (launched, committed) = (self.owner.next_slot().0, self.owner.committed().slot.0);
+        let launched = self.owner.next_slot().0;
+        let committed = self.owner.committed().slot.0;
         // A commit includes a check of the term, and ends the idle reads that would retry one.
         let checked = self.fence_successes + committed;
         let is_valid = |grant: LeaseGrant| clock::now() < grant.until;

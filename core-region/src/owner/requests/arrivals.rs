@@ -10,10 +10,10 @@ use crate::input::Holder;
 use crate::owner::backlog::overloaded;
 use crate::owner::cache::EarlyLoad;
 use crate::owner::decide::ReplyTo;
-use crate::owner::dedupe_lookup::QueuedRequest;
 use crate::owner::dispatch::Dispatch;
 use crate::owner::entry::Entry;
 use crate::owner::load::Loaded;
+use crate::owner::queued::QueuedRequest;
 use crate::owner::relocation::PendingOffer;
 
 /// Maximum number of announced moves that wait for their offers. Further ones are not loaded early.
@@ -72,7 +72,8 @@ impl Requests {
             ));
         }
         self.expected += 1;
-        let (slot, generation) = (self.cache.reset(id), Some(transfer.generation));
+        let slot = self.cache.reset(id);
+        let generation = Some(transfer.generation);
         let (reads, offer) = dispatch.loader.load_expected(id, slot.queue.head_ticket(), transfer);
         slot.entry = None;
         slot.early = Some(Box::new(EarlyLoad { reads, generation, offer: Some(offer) }));

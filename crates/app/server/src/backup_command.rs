@@ -332,7 +332,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
     if let Some(origin) = chosen.iter().find_map(|backup| backup.copied_from()) {
         out::note(format_args!(
             "hearth: this backup was copied from {origin}. Decisions and restores since then are \
-             known only if it is still there; see docs/guides/backup.md#eras"
+             known only if it is still there; see docs/reference/storage.md#restores"
         ));
     }
     let repeated = if let Some(file) = &mesh.config {

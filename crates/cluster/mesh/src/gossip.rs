@@ -39,6 +39,7 @@ use crate::edge_pool;
 use crate::gossip_handle::Event;
 use crate::incarnation;
 use crate::membership::Membership;
+use crate::mutants;
 use filter::LocalView;
 pub(crate) use member::Member;
 use pool::{DropReason, Pool, Scope};
@@ -251,9 +252,10 @@ impl Gossip {
         });
     }
 
-    /// The fail point is for the simulator's mutation tests and has no effect in other builds.
     fn vouched_in(&self, pool: &Pool) -> Vec<Member> {
-        fail::fail_point!("returning-region-claims", |_| Vec::new());
+        if mutants::is_active("returning-region-claims") {
+            return Vec::new();
+        }
         let is_vouched = |member: &&Member| {
             !member.draining
                 && self.ctx.peers.is_linked_to_a_core(&member.node)

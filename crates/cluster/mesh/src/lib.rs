@@ -75,6 +75,7 @@ mod link_health;
 mod loopback;
 mod loss;
 mod membership;
+mod mutants;
 mod node;
 mod open;
 mod options;

@@ -12,6 +12,8 @@ use parking_lot::Mutex;
 use tasks::clock;
 use tokio::time::Instant;
 
+use crate::mutants;
+
 /// Maximum clock skew that is left uncorrected, in milliseconds.
 const TOLERANCE: i64 = 60_000;
 /// A drift of the wall clock against the monotonic clock of more than this between two samples
@@ -39,11 +41,12 @@ impl WallClock {
     }
 
     /// Returns the milliseconds since the Unix epoch. A jump of this machine's clock is ignored
-    /// until it has been checked against the peers. The fail point lets a simulator mutant skip all
-    /// correction.
+    /// until it has been checked against the peers.
     #[must_use]
     pub fn unix_ms(&self) -> u64 {
-        fail::fail_point!("clock-skew-ignored", |_| clock::unix_ms());
+        if mutants::is_active("clock-skew-ignored") {
+            return clock::unix_ms();
+        }
         let state = self.state.lock();
         let (wall, expected) = (clock::unix_ms(), state.expected());
         let has_jumped = signed_difference(wall, expected).abs() > JUMP_MS;

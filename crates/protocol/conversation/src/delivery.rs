@@ -10,11 +10,13 @@
 //! | [`watched`] | which subscriber of a conversation receives which change |
 //! | [`progress`] | the progress of a backfill, including across a fork |
 //! | [`settling`] | when live events may be sent to a newly connected client |
+//! | [`origin`] | whether a position has survived a failover or a restore |
 //! | [`cursor`] | the position of a client that has no session between requests |
 
 #![allow(missing_docs, reason = "used only by `edge`")]
 
 pub mod cursor;
+pub mod origin;
 pub mod progress;
 pub mod settling;
 mod subscriber;

@@ -9,6 +9,7 @@
 
 pub mod accounts;
 mod backups;
+mod base64;
 pub mod check;
 pub mod close;
 mod config;

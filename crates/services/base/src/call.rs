@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shard_client::calls::{self, Body};
 use wire::client::json::check_unique_fields;
-use wire::client::request::truncate_middle;
+use wire::client::json::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
 use wire::revocation::{Grant, ISSUED_HEADER, Issued};

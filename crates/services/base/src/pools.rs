@@ -1,5 +1,5 @@
 //! The types with which services share bounded resources between tenants and their users.
-//! `docs/guides/limits.md` lists the resources.
+//! `docs/reference/limits.md` lists the resources.
 
 pub use limits::{Capacity, Exhausted, FairSemaphore, Pacer, Pool, PoolPermit, WeightedLru};
 pub use telemetry::queue;

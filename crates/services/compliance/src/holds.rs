@@ -47,6 +47,8 @@ pub(crate) use api::call;
 use index::Index;
 pub(crate) use ledger::{Placement, repeat_coverage, repeat_placement, repeat_release};
 
+const CONCURRENCY: usize = 8;
+
 pub(crate) const JOB: Job =
     Job { table: TABLE, run: |shared, tenant| Box::pin(job::run(shared, tenant)) };
 

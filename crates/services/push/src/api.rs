@@ -10,7 +10,7 @@ use service::server::PUSH_TRANSFER;
 use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
-use wire::client::request::truncate_middle;
+use wire::client::json::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::revocation::Issued;
 use wire::{ConversationId, DeviceId, TenantId, ZoneId};

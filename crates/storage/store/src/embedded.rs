@@ -25,7 +25,7 @@
 //! that has lost confirmed data is repaired from the other replicas if they are guaranteed to have
 //! that data. Otherwise opening fails with an error that explains the cause and the options
 //! ([`OpenError::Destroyed`], `rebuild`). If the operator accepts the loss, the zone continues
-//! with its readable data (`salvage`) in a new era (`settle`).
+//! with its readable data (`rescue`) in a new era (`settle`).
 //!
 //! **Limitations.** All replicas share one machine and usually one disk, so the store only survives
 //! the failure of parts of the process and damage to some of its files.
@@ -61,8 +61,8 @@ mod removal;
 mod repair;
 mod replicated;
 mod report;
+mod rescue;
 mod residency;
-mod salvage;
 mod settle;
 mod spare_keys;
 mod startup;

@@ -30,11 +30,15 @@ mod cell;
 mod encrypted;
 mod hashed_keys;
 mod metered;
+mod mutants;
 mod purge;
 mod quorum;
 mod row_keys;
 mod rows;
 mod trimmed;
+
+// A dependency only so that the manifest can pin it: `embedded` parses its files.
+use lsm_tree as _;
 
 pub use contract::{Bulk, ExportPage, ExportedRow, Purge, PurgeOutcome, SettledLog, ShardGroup};
 pub use contract::{

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conversation::delivery::ChangePosition;
 use conversation::delivery::cursor::{Cursor, Missing};
+use conversation::delivery::origin::Origin;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use wire::client::event::SyncResetPayload;
@@ -11,7 +12,7 @@ use wire::client::request::SyncAfter;
 use wire::{ConversationId, Era};
 
 use super::{Membership, OpenSession, expired};
-use crate::backfill::abandoned::{ABANDONED, Origin};
+use crate::backfill::abandoned::ABANDONED;
 use crate::backfill::own_stream::Recent;
 use crate::backfill::search::{search, seq_at};
 use crate::backfill::sync::reset;

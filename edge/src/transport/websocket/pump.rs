@@ -209,7 +209,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     /// Writes until the outbox is empty, the socket is full, or a frame is throttled.
     fn write_until_throttled(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let bound = Bound::new(&self.shared.env.limits);
-        let (shared, session, waiting) = (self.shared, self.session, &mut self.throttled_write);
+        let shared = self.shared;
+        let session = self.session;
+        let waiting = &mut self.throttled_write;
         let next = || {
             let mut batch = Batch::default();
             session.outbox.take(bound, COALESCE_BYTES, |next| {

@@ -43,7 +43,7 @@ mod embedded {
         pub(super) valid_end: usize,
         /// Numbers of the commits after the damage.
         pub(super) later: Vec<u64>,
-        /// Number of rows that can be salvaged after `valid_end`.
+        /// Number of rows that can be rescued after `valid_end`.
         pub(super) rows: usize,
     }
 
@@ -54,7 +54,7 @@ mod embedded {
             commits: numbers(&journal.commits),
             valid_end: usize::try_from(journal.valid_end).expect("within the file"),
             later: numbers(&journal.after_damage),
-            rows: journal::salvage_bytes(bytes, journal.valid_end, |_, _| true).len(),
+            rows: journal::rescue_bytes(bytes, journal.valid_end, |_, _| true).len(),
         }
     }
 

@@ -14,6 +14,7 @@ use foca::State;
 use wire::NodeId;
 
 use super::member::Member;
+use crate::mutants;
 
 /// The local knowledge that updates are checked against.
 pub(super) trait LocalView {
@@ -51,10 +52,10 @@ impl Update<'_> {
             && local_view.has_healthy_link(&subject.node)
     }
 
-    /// Returns whether to accept the update. The fail point lets a simulator mutant accept
-    /// everything; it has no effect elsewhere.
     pub(super) fn is_accepted(&self, local_view: &impl LocalView) -> bool {
-        fail::fail_point!("false-gossip-accepted", |_| true);
+        if mutants::is_active("false-gossip-accepted") {
+            return true;
+        }
         let subject = self.rumor.id();
         if subject.node == self.sender.node {
             return subject == self.sender;

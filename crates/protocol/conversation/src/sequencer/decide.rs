@@ -16,6 +16,7 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, User
 use super::closed::check_not_reserved;
 use super::directory::EntryNote;
 use super::draft::check_not_empty;
+use super::person::stream_created;
 use super::reactions::Removal;
 use super::settings::check_name;
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
@@ -490,15 +491,4 @@ fn answers_retry(decision: &Decision) -> bool {
         }
         Decision::Commit(_) | Decision::Moved(_) | Decision::NeedsReload => false,
     }
-}
-
-/// Returns the event that creates a user's own stream.
-pub(super) fn stream_created(actor: &Actor) -> Event {
-    Event::Created(Created {
-        tenant: actor.tenant.clone(),
-        name: None,
-        by: actor.user.clone(),
-        members: vec![(actor.user.clone(), Created::creator_role(ConversationKind::User))],
-        follows_members: false,
-    })
 }

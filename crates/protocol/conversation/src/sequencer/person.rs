@@ -1,7 +1,7 @@
 //! Commands that change a user's profile, settings and blocks in their own stream.
 
 use wire::change::{
-    Blocked, Configured, Consented, Event, ProfileChanged, StreamPosition, UserEvent,
+    Blocked, Configured, Consented, Created, Event, ProfileChanged, StreamPosition, UserEvent,
 };
 use wire::command::{Actor, PersonView, PrivateData, Refusal};
 use wire::limits::{
@@ -10,7 +10,6 @@ use wire::limits::{
 use wire::person::{ConversationSettingsChange, ProfileChange};
 use wire::{ConversationId, ConversationKind, ErrorCode, UserId};
 
-use super::decide::stream_created;
 use super::settings::{check_media_id, check_meta, check_text, check_visible};
 use super::{Conversation, Decision, Outcome};
 use crate::consent;
@@ -253,4 +252,15 @@ impl Conversation {
             Event::User(UserEvent::Configured(configured))
         }))
     }
+}
+
+/// Returns the event that creates a user's own stream.
+pub(super) fn stream_created(actor: &Actor) -> Event {
+    Event::Created(Created {
+        tenant: actor.tenant.clone(),
+        name: None,
+        by: actor.user.clone(),
+        members: vec![(actor.user.clone(), Created::creator_role(ConversationKind::User))],
+        follows_members: false,
+    })
 }

@@ -4,7 +4,7 @@ use wire::ErrorCode;
 use wire::change::{Event, Followed, UserEvent};
 use wire::command::{Actor, MessageNote, MessagePosition, Refusal, ThreadChange};
 
-use super::decide::stream_created;
+use super::person::stream_created;
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
 use crate::rights::check_not_app;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::mls::Base64;
+use super::base64::Base64;
 use crate::code::ErrorCode;
 use crate::command::Draft;
 use crate::ids::{ClientMsgId, UserId};

@@ -378,7 +378,7 @@ pub struct InboxEntry {
     /// Whether only `app:` can change the conversation.
     #[serde(default)]
     pub frozen: bool,
-    /// How users become members. Absent if it is `invite`.
+    /// The group's join policy. Absent if it is `invite`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_policy: Option<JoinPolicy>,
     /// In an encrypted conversation, the `ver` of the last message, edit or deletion, if it is known.

@@ -2,7 +2,10 @@
 
 use std::borrow::Cow;
 
-use super::request::truncate_middle;
+/// Number of characters kept at the start and at the end of a long parser error. The end lists the
+/// expected fields.
+const ERROR_HEAD_CHARS: usize = 60;
+const ERROR_TAIL_CHARS: usize = 140;
 
 /// An object in a request has two fields with the same name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -71,6 +74,24 @@ fn unquote(literal: &[u8]) -> Cow<'_, [u8]> {
         return Cow::Owned(name.into_bytes());
     }
     Cow::Borrowed(literal.get(1..literal.len().saturating_sub(1)).unwrap_or_default())
+}
+
+/// Removes the middle of a long parser error. Parser errors quote the client's input, so this
+/// bounds the size of the response. A long unknown name is cut instead of the list of known ones.
+#[must_use]
+pub fn truncate_middle(text: &str) -> String {
+    let (cause, expected) = text.split_at(text.rfind(", expected one of ").unwrap_or(0));
+    [keep_ends(cause, 0), keep_ends(expected, ERROR_TAIL_CHARS)].concat()
+}
+
+fn keep_ends(text: &str, tail_chars: usize) -> String {
+    let count = text.chars().count();
+    if count <= ERROR_HEAD_CHARS + tail_chars {
+        return text.to_owned();
+    }
+    let begin = text.chars().take(ERROR_HEAD_CHARS);
+    let end = text.chars().skip(count - tail_chars);
+    begin.chain(['…']).chain(end).collect()
 }
 
 #[cfg(test)]

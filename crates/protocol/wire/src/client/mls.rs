@@ -3,9 +3,8 @@
 mod events;
 mod identity;
 
-use bytes::Bytes;
-use data_encoding::BASE64;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+pub use super::base64::Base64;
+use serde::{Deserialize, Serialize};
 
 use super::message::AckPayload;
 use crate::ids::ConversationId;
@@ -20,38 +19,6 @@ pub use identity::{
     Identities, IdentityDevice, IdentityEntry, IdentityResponse, PutApproval, PutIdentity,
     QueryIdentities,
 };
-
-/// Binary data, which JSON carries as standard base64 with padding.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Base64(pub Bytes);
-
-impl Serialize for Base64 {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(&BASE64.encode(&self.0))
-    }
-}
-
-impl<'de> Deserialize<'de> for Base64 {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let bytes = BASE64.decode(String::deserialize(from)?.as_bytes());
-        bytes.map(|it| Self(it.into())).map_err(|_| de::Error::custom("expected padded base64"))
-    }
-}
-
-#[cfg(feature = "schema")]
-impl schemars::JsonSchema for Base64 {
-    fn inline_schema() -> bool {
-        true
-    }
-
-    fn schema_name() -> std::borrow::Cow<'static, str> {
-        "Base64".into()
-    }
-
-    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-        schemars::json_schema!({"type": "string", "contentEncoding": "base64"})
-    }
-}
 
 /// The end-to-end encryption of a conversation. It is chosen at creation and never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ use super::content::{MessageContent, Meta};
 use super::edit::into_edit;
 use super::event::{ReceiptKind, TypingDraft, TypingState};
 use super::json::check_unique_fields;
+use super::json::truncate_middle;
 use super::mls::Base64;
 pub use super::presence::{PresenceChoice, PresenceSetPayload, PresenceWatchPayload};
 use crate::code::ErrorCode;
@@ -21,11 +22,6 @@ use crate::trace::TraceParent;
 /// Maximum nesting depth of a client's JSON. The protocol needs only a few levels; the rest is for
 /// `meta`.
 pub const DEPTH_MAX: usize = 32;
-
-/// Number of characters kept at the start and at the end of a long parser error. The end lists the
-/// expected fields.
-const ERROR_HEAD_CHARS: usize = 60;
-const ERROR_TAIL_CHARS: usize = 140;
 
 /// A validated client frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -495,24 +491,6 @@ impl RawEnvelope<'_> {
 fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     truncate_middle(text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]))
-}
-
-/// Removes the middle of a long parser error. Parser errors quote the client's input, so this
-/// bounds the size of the response. A long unknown name is cut instead of the list of known ones.
-#[must_use]
-pub fn truncate_middle(text: &str) -> String {
-    let (cause, expected) = text.split_at(text.rfind(", expected one of ").unwrap_or(0));
-    [keep_ends(cause, 0), keep_ends(expected, ERROR_TAIL_CHARS)].concat()
-}
-
-fn keep_ends(text: &str, tail_chars: usize) -> String {
-    let count = text.chars().count();
-    if count <= ERROR_HEAD_CHARS + tail_chars {
-        return text.to_owned();
-    }
-    let begin = text.chars().take(ERROR_HEAD_CHARS);
-    let end = text.chars().skip(count - tail_chars);
-    begin.chain(['…']).chain(end).collect()
 }
 
 /// Returns whether brackets outside strings nest deeper than `max`. Runs in one pass without

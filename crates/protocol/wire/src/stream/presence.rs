@@ -2,6 +2,7 @@
 //!
 //! The edge assigns each watched user a number that it never reuses on a stream. An update
 //! therefore takes four bytes, and a late update cannot be attributed to the wrong user.
+//! A hub uses the same frames to watch users at the hubs of other regions, on behalf of its edges.
 
 use super::{UNSUPPORTED, frame};
 use crate::codec::{Unknown, kinds};

@@ -29,6 +29,7 @@ use super::tenant;
 use super::walk::{CONVERSATIONS_AT_ONCE, Walk};
 use crate::barrier::{self, Blocked};
 use crate::erasure_queue::{Counts, ErasureId, Job, Progress, Queue, Request, Stage};
+use crate::mutants;
 use crate::{Shared, audit, holds, takeout};
 
 /// Maximum time that deletions wait for the barrier that makes a single pass sufficient.
@@ -90,7 +91,7 @@ pub(super) async fn remove_again(
     }
     require_holds_placed(shared, tenant).await?;
     let walk = Walk { shared, tenant };
-    if !ignores_late_joins() {
+    if !mutants::is_active("late-join-ignored") {
         walk.scrub(*conversation, ScrubTarget::Contributions(user.clone())).await?;
         // The job counts the messages by their sender, so the id must stay until it has.
         let job = queue.jobs.get(&ErasureId::User(subject)).await?;
@@ -255,7 +256,9 @@ impl Run<'_> {
     /// Waits until the request is in every ledger and the closing of its target is final. After
     /// that, each of the user's conversations is listed in their stream or queued as a late join.
     async fn secure(&self) -> Result<(), Blocked> {
-        fail::fail_point!("erasure-skips-barrier", |_| Ok(()));
+        if mutants::is_active("erasure-skips-barrier") {
+            return Ok(());
+        }
         ledger::write(self.shared, self.tenant, &self.job.request, Milestone::Requested).await?;
         self.settle().await?;
         // A conversation that was stranded as a whole exists only since its salvage.
@@ -291,10 +294,4 @@ impl Run<'_> {
         };
         self.records.update(self.id, advance).await.map(drop)
     }
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn ignores_late_joins() -> bool {
-    fail::fail_point!("late-join-ignored", |_| true);
-    false
 }

@@ -21,6 +21,7 @@ use crate::Shared;
 use crate::archive::found;
 use crate::barrier::{Blocked, require_regions};
 use crate::history::{Erasing, History};
+use crate::mutants;
 
 /// Number of conversations that a job processes between two saves of its position.
 pub(super) const CONVERSATIONS_AT_ONCE: usize = 128;
@@ -46,10 +47,10 @@ impl Walk<'_> {
         self,
         stream: ConversationId,
     ) -> Result<BTreeSet<ConversationId>, Blocked> {
-        let rows = self.shared.context.store.inbox(stream).await?;
-        fail::fail_point!("erasure-skips-left", |_| {
-            Ok(rows.iter().filter(|row| !row.left).map(|row| row.conversation).collect())
-        });
+        let mut rows = self.shared.context.store.inbox(stream).await?;
+        if mutants::is_active("erasure-skips-left") {
+            rows.retain(|row| !row.left);
+        }
         Ok(rows.into_iter().map(|row| row.conversation).collect())
     }
 

@@ -10,6 +10,7 @@ use service::audit;
 use wire::command::Refusal;
 use wire::{ConversationId, TenantId};
 
+use super::CONCURRENCY;
 use super::catalogue::Catalogue;
 use super::index::{self, Index};
 use super::{
@@ -20,8 +21,6 @@ use crate::archive::found;
 use crate::jobs::Outcome;
 use crate::steps::{Steps, call_everywhere};
 use crate::{Shared, history};
-
-pub(super) const CONCURRENCY: usize = 8;
 
 pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let mut steps = Steps::new(TABLE, |shared, tenant, (id, phase): &(String, Phase)| {

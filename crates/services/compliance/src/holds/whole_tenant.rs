@@ -9,8 +9,8 @@ use wire::change::{Change, Event, StreamPosition};
 use wire::command::Refusal;
 use wire::{ConversationId, Epoch, Position, ShardId, TenantId, ZoneId};
 
+use super::CONCURRENCY;
 use super::index::{self, Entry};
-use super::job::CONCURRENCY;
 use super::{Hold, Phase, TABLE, not_found, snapshot};
 use crate::zone_scan::{self, unreadable};
 use crate::{Shared, barrier};

@@ -11,7 +11,7 @@ use crate::{Shared, erasure, signing};
 
 /// Small enough for a region to attest within one call.
 const BATCH_MAX: usize = 32;
-/// The places outside Hearth's view that may keep a copy. See `docs/guides/data-protection.md`.
+/// The places outside Hearth's view that may keep a copy. See `docs/reference/data-protection.md`.
 const NOT_CHECKED: &[&str] =
     &["snapshots", "bucket_replicas", "gcs_and_azure_versions", "copies_of_backups", "receivers"];
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use service::bad_request;
-use wire::client::request::truncate_middle;
+use wire::client::json::truncate_middle;
 use wire::command::Refusal;
 use wire::{ConversationId, ConversationKind};
 

@@ -20,6 +20,7 @@ use wire::{ConversationId, Durability, Epoch, ErrorCode, Position, ShardId, Tena
 use super::scan::{Chats, tenant_of_chat};
 use super::{Policy, Schedule};
 use crate::jobs::{self, Outcome};
+use crate::mutants;
 use crate::zone_scan::unreadable;
 use crate::{Shared, clock, holds, restores};
 
@@ -288,7 +289,8 @@ impl Sweep<'_> {
         let entry = entries.first().filter(|entry| entry.seq() == Some(batch.end_seq - 1));
         let entry = entry.ok_or_else(|| postponed("a change has not been replicated yet"))?;
         let last_stamp = stamp(last, entry.at);
-        if id.shard.durability == Durability::Region && !skips_floor_replication() {
+        if id.shard.durability == Durability::Region && !mutants::is_active("floor-not-replicated")
+        {
             self.submit(id, dry_run(last_stamp)).await?;
             self.with_timeout(id, Box::pin(self.replicate_floor(id, batch.end_seq))).await?;
         }
@@ -360,12 +362,6 @@ fn is_due(policy: &Policy, sent: &Recorded, now_ms: u64) -> bool {
 
 fn postponed(reason: &str) -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, reason)
-}
-
-/// Fail point for the simulator's mutation tests. It has no effect in other builds.
-fn skips_floor_replication() -> bool {
-    fail::fail_point!("floor-not-replicated", |_| true);
-    false
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use wire::client::json::check_unique_fields;
-use wire::client::request::truncate_middle;
+use wire::client::json::truncate_middle;
 use wire::command::{Draft, Refusal};
 use wire::limits::{HTTP_BODY_BYTES, NAME_BYTES};
 use wire::{ClientMsgId, ErrorCode, UserId};

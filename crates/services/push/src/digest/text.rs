@@ -9,7 +9,7 @@ use crate::provider::smtp::Email;
 pub(super) struct Section {
     pub(super) conversation: ConversationId,
     pub(super) count: u64,
-    /// What is counted, in the singular.
+    /// The name of the counted items, in the singular.
     pub(super) noun: &'static str,
     /// The newest messages, already limited to the preview level.
     pub(super) lines: Vec<Content>,

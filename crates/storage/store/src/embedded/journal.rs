@@ -144,7 +144,7 @@ pub(super) fn parse(path: PathBuf, bytes: &[u8]) -> Journal {
 
 /// Returns the items after `valid_end` that pass the `is_valid` check on their own checksum,
 /// whether their batch is intact or not.
-pub(super) fn salvage_bytes(
+pub(super) fn rescue_bytes(
     bytes: &[u8],
     valid_end: u64,
     is_valid: impl Fn(&[u8], &[u8]) -> bool,
@@ -366,7 +366,7 @@ mod tests {
         assert_eq!(numbers(&journal.commits), (1..=COMMITS).collect::<Vec<_>>());
         assert_eq!((journal.damage, journal.after_damage.len()), (None, 0));
         assert_eq!(
-            salvage_bytes(&fs::read(&journal.path).unwrap(), 0, is_valid).len(),
+            rescue_bytes(&fs::read(&journal.path).unwrap(), 0, is_valid).len(),
             2 * COMMITS as usize
         );
     }
@@ -390,7 +390,7 @@ mod tests {
             // A flipped bit in a sequence number either breaks the order or is harmless.
             assert!(found.len() >= COMMITS as usize - 1, "byte {offset}: {found:?}");
             if journal.damage.is_some() {
-                let saved = salvage_bytes(&bytes, journal.valid_end, is_valid).len();
+                let saved = rescue_bytes(&bytes, journal.valid_end, is_valid).len();
                 let remaining = 2 * (COMMITS as usize - journal.commits.len());
                 assert!(saved + 1 >= remaining, "byte {offset}: {saved} of {remaining}");
             }
@@ -465,7 +465,7 @@ mod tests {
             std::fs::write(&path, &bytes).unwrap();
             let journal = read(path.clone()).unwrap();
             prop_assert!(journal.commits.is_empty() && journal.after_damage.is_empty());
-            prop_assert!(salvage_bytes(&bytes, 0, is_valid).is_empty());
+            prop_assert!(rescue_bytes(&bytes, 0, is_valid).is_empty());
         }
     }
 }

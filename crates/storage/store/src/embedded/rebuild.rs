@@ -20,7 +20,7 @@ use super::engine::Engine;
 use super::files::{OLDER_COPY, remove_dir};
 use super::recover::{Opened, Recovery};
 use super::report::{Finding, OpenError};
-use super::{generation, merge, repair, salvage, spare_keys};
+use super::{generation, merge, repair, rescue, spare_keys};
 use crate::cell::{Cell, zone_of};
 use crate::quorum::ReplicaError;
 
@@ -59,7 +59,7 @@ impl<'a> Rebuild<'a> {
         assessment: Assessment,
         loss: Loss,
     ) -> Result<Self, OpenError> {
-        let survey = salvage::read(&replica.files.store(), |_| Ok(()));
+        let survey = rescue::read(&replica.files.store(), |_| Ok(()));
         let survey = survey.map_err(replica.io("reading the damaged database"))?;
         let (mark, last_commit) = (&assessment.high_water, survey.last_commit);
         let zones: Vec<ZoneId> = mark.zones.iter().copied().collect();
@@ -157,7 +157,7 @@ impl<'a> Rebuild<'a> {
         remove_dir(&path)?;
         let (engine, closed) = Engine::open(&path, *sizes).map_err(io::Error::other)?;
         let mut writer = DirectWriter { engine: &engine, number: first };
-        let salvaged = self.copy_readable(&mut writer, sources)?;
+        let rescued = self.copy_readable(&mut writer, sources)?;
         let spare = |&zone: &ZoneId| spare_keys::read(&files.dir, zone);
         let keys: Vec<Cell> = self.replica.zones.iter().filter_map(spare).collect();
         writer.write(&keys, false).map_err(io_error)?;
@@ -178,9 +178,9 @@ impl<'a> Rebuild<'a> {
         let Loss { file, detail, .. } = self.loss.clone();
         let mut findings = self.assessment.findings.clone();
         findings.push(if lost.is_empty() {
-            Finding::Healed { file, detail, fetched, salvaged }
+            Finding::Healed { file, detail, fetched, rescued }
         } else {
-            Finding::LossAccepted { file, detail, fetched, salvaged }
+            Finding::LossAccepted { file, detail, fetched, rescued }
         });
         let engine = Arc::new(engine);
         Ok(Opened { engine, closed, highwater, last, clean: false, checked_bytes: 0, findings })
@@ -189,7 +189,7 @@ impl<'a> Rebuild<'a> {
     fn copy_readable(&self, writer: &mut DirectWriter<'_>, sources: &[Source]) -> io::Result<u64> {
         let is_replaced = |zone| self.is_stale && sources.iter().any(|it| it.zones.contains(&zone));
         let mut count = 0;
-        salvage::read(&self.replica.files.store(), |mut cells| {
+        rescue::read(&self.replica.files.store(), |mut cells| {
             cells.retain(|cell| !zone_of(&cell.key).is_none_or(is_replaced));
             count += cells.len() as u64;
             let mut commits = cells.chunks(CELLS_PER_COMMIT);

@@ -64,7 +64,7 @@ pub enum Finding {
         /// Number of rows fetched from the other regions.
         fetched: u64,
         /// Number of rows recovered locally.
-        salvaged: u64,
+        rescued: u64,
     },
     /// The replica lost acknowledged rows, and the operator has accepted the loss.
     LossAccepted {
@@ -75,7 +75,7 @@ pub enum Finding {
         /// Number of rows fetched from the other regions.
         fetched: u64,
         /// Number of rows recovered locally.
-        salvaged: u64,
+        rescued: u64,
     },
 }
 
@@ -96,16 +96,16 @@ impl fmt::Display for Finding {
             Self::Added { zone, fetched } => {
                 write!(f, "added to zone {}: {fetched} rows fetched from other regions", zone.0)
             }
-            Self::Healed { file, detail, fetched, salvaged } => write!(
+            Self::Healed { file, detail, fetched, rescued } => write!(
                 f,
                 "{}: {detail}; database healed: {fetched} rows fetched from other regions, \
-                 {salvaged} recovered locally",
+                 {rescued} recovered locally",
                 file.display()
             ),
-            Self::LossAccepted { file, detail, fetched, salvaged } => write!(
+            Self::LossAccepted { file, detail, fetched, rescued } => write!(
                 f,
                 "{}: {detail}; loss accepted: {fetched} rows fetched from other regions, \
-                 {salvaged} recovered locally",
+                 {rescued} recovered locally",
                 file.display()
             ),
         }

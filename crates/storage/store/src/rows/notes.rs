@@ -16,6 +16,7 @@ use wire::{ConversationId, Durability, Epoch, Position, UserId};
 
 use super::{Kind, ROWS_MAX, Rows, decode, read_one};
 use crate::contract::{Projections as _, StoreError};
+use crate::mutants;
 
 pub(super) async fn message(
     rows: &impl Rows,
@@ -122,7 +123,9 @@ impl SentEpochs {
 
     /// Returns whether a row with this stamp describes the message that now has this seq.
     pub(super) fn is_current(&self, seq: u64, stamp: Position) -> bool {
-        fail::fail_point!("reused-seq-inherits", |_| true);
+        if mutants::is_active("reused-seq-inherits") {
+            return true;
+        }
         self.0.get(&seq).is_none_or(|sent_epoch| !is_from_before(stamp, *sent_epoch))
     }
 }

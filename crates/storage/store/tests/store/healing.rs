@@ -85,20 +85,20 @@ fn flip_bits(file: &Path, row: &str, mask: u8) {
 pub(crate) fn healed(report: &OpenReport) -> Option<(RegionId, u64, u64)> {
     report.regions.iter().find_map(|region| {
         region.findings.iter().find_map(|finding| match finding {
-            Finding::Healed { fetched, salvaged, .. } => Some((region.region, *fetched, *salvaged)),
+            Finding::Healed { fetched, rescued, .. } => Some((region.region, *fetched, *rescued)),
             _ => None,
         })
     })
 }
 
 #[tokio::test]
-async fn a_corrupt_row_is_fetched_from_other_replicas_and_later_rows_are_salvaged() {
+async fn a_corrupt_row_is_fetched_from_other_replicas_and_later_rows_are_rescued() {
     let dir = create_filled(&[MULTI_REGION]).await;
     corrupt_row(&journal(dir.path(), "two"), "frame number 20");
     let (embedded, report) = Embedded::open(options(dir.path())).unwrap();
-    let (region, fetched, salvaged) = healed(&report).unwrap();
+    let (region, fetched, rescued) = healed(&report).unwrap();
     assert_eq!((region, fetched), (RegionId(2), 1), "{report}");
-    assert!(salvaged >= 29, "{report}");
+    assert!(rescued >= 29, "{report}");
     assert!(report.to_string().contains("healed"), "{report}");
     assert_eq!(embedded.restore(RegionId(2)).await.unwrap(), 0, "nothing is missing any more");
 }

@@ -11,7 +11,7 @@ use wire::command::{Actor, Answer, Approval, DeletedDevice, UserIdentity};
 use super::MlsDecision;
 use crate::moving::DecisionContext;
 use crate::sequencer::Conversation;
-use crate::sequencer::decide::stream_created;
+use crate::sequencer::person::stream_created;
 
 /// The value of an entry.
 pub(super) trait Value: DeserializeOwned {

@@ -60,7 +60,7 @@ pub(super) fn read(
             let batch = journal::damaged_range(&bytes, found.valid_end);
             correct_bit(&mut bytes[batch], journal::is_one_batch);
         }
-        sink(survey.cells(journal::salvage_bytes(&bytes, 0, is_intact)))?;
+        sink(survey.cells(journal::rescue_bytes(&bytes, 0, is_intact)))?;
         let mut journal = journal::parse(found.path, &bytes);
         // Without an earlier commit, the numbers would not show that the first batch is missing.
         if !journal.commits.is_empty() {

@@ -37,7 +37,7 @@ pub(super) fn read(
     holes: &mut Vec<RangeInclusive<ZoneId>>,
 ) -> Vec<Item> {
     let mut items: Vec<Item> = Vec::new();
-    // For each unreadable part, the range of `items` that was salvaged from it.
+    // For each unreadable part, the range of `items` that was rescued from it.
     let mut damaged = Vec::new();
     let mut offset = 0;
     loop {
