@@ -28,6 +28,8 @@ mod tiers;
 
 /// The README and the docs refer only to things that exist.
 mod docs;
+/// The guides stay short, and full of examples.
+mod guides;
 /// Every metric is documented.
 mod metrics;
 /// The specifications of the public protocol match the code.

@@ -17,7 +17,7 @@ const INTRO: &str = "\
 Every node serves its metrics in the Prometheus text format at `/metrics` on its admin port. Every
 series exists from the start of the process, and counters start at 0. Workers export the same series
 as cores. `hearth up` exports all series, including those marked `local`.
-[Service level indicators](../guides/indicators.md) explains the most important ones.
+[Service level indicators](operations.md#indicators) explains the most important ones.
 
 Histograms whose names end in `_seconds` have buckets from 0.5 ms to 60 s. Other histograms are
 exported as summaries.

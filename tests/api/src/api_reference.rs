@@ -67,7 +67,7 @@ fn every_object_has_an_example_and_client_examples_round_trip() {
 /// A `json` code block contains frames, and a `json TypeName` block contains values of that type.
 #[test]
 fn examples_in_the_protocol_page_are_valid() {
-    let page = read("protocol.md");
+    let page = protocol_pages();
     let mut errors = Vec::new();
     let blocks = page.split("```").skip(1).step_by(2).filter_map(|it| it.strip_prefix("json"));
     for (name, text) in blocks.filter_map(|block| block.split_once('\n')) {
@@ -81,7 +81,17 @@ fn examples_in_the_protocol_page_are_valid() {
             });
         }
     }
-    assert!(errors.is_empty(), "fix docs/reference/protocol.md: {errors:#?}");
+    assert!(errors.is_empty(), "fix docs/reference/protocol.md or its parts: {errors:#?}");
+}
+
+/// Returns the text of the protocol's entry page, followed by that of its parts.
+fn protocol_pages() -> String {
+    let mut text = read("protocol.md");
+    for entry in fs::read_dir(path("protocol")).expect("the folder is readable") {
+        let part = entry.expect("the folder is readable").path();
+        text.push_str(&fs::read_to_string(part).expect("the page is readable"));
+    }
+    text
 }
 
 fn is_frame(value: &Value) -> bool {

@@ -12,7 +12,7 @@ num_tokens: 1
 initial_token: @TOKEN@
 auto_bootstrap: @BOOTSTRAP@
 
-# Settings that Hearth requires (docs/guides/database.md).
+# Settings that Hearth requires (docs/reference/database.md).
 commitlog_sync: batch
 paxos_variant: v2
 

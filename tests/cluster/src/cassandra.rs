@@ -194,7 +194,7 @@ impl Cluster {
             format!(
                 "CREATE ROLE IF NOT EXISTS {user} WITH PASSWORD = '{password}' AND LOGIN = true"
             ),
-            // The permissions that Hearth requires (docs/guides/database.md).
+            // The permissions that Hearth requires (docs/reference/database.md).
             format!("GRANT CREATE ON ALL KEYSPACES TO {user}"),
             format!("GRANT SELECT ON KEYSPACE system_views TO {user}"),
             // Needed by `wait_ready`.

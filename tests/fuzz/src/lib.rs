@@ -86,9 +86,17 @@ pub fn golden(file: &str) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Returns the single-line JSON examples in `docs/reference/protocol.md`.
+/// Returns the single-line JSON examples in `docs/reference/protocol.md` and its parts.
 pub fn documented_frames() -> impl Iterator<Item = &'static str> {
-    include_str!("../../../docs/reference/protocol.md").lines().filter(|line| line.starts_with('{'))
+    const PAGES: &str = concat!(
+        include_str!("../../../docs/reference/protocol.md"),
+        include_str!("../../../docs/reference/protocol/connecting.md"),
+        include_str!("../../../docs/reference/protocol/messages.md"),
+        include_str!("../../../docs/reference/protocol/catching-up.md"),
+        include_str!("../../../docs/reference/protocol/conversations.md"),
+        include_str!("../../../docs/reference/protocol/services.md"),
+    );
+    PAGES.lines().filter(|line| line.starts_with('{'))
 }
 
 /// Splits one input into several parts, each prefixed with a two-byte length.
