@@ -15,16 +15,15 @@ use backup::{
 };
 use clap::{Args, Subcommand};
 use compliance::decisions::Counts;
+use control_api::client::Control;
 use control_api::discovery::{DataDir, LocalMesh, URL_FILE};
 use control_api::out;
-use http_body_util::BodyExt as _;
 use serde_json::json;
 use topology::World;
 use wire::TenantId;
 
 use self::deployment::Deployment;
 use crate::backup_zone::{self, BackupRequest, concise};
-use crate::control_request;
 use crate::local_mesh::backups::{self, LocalData};
 use crate::services::Services;
 
@@ -222,8 +221,7 @@ async fn create(options: Create) -> anyhow::Result<()> {
         }
     }
     let post = |request: BackupRequest| async move {
-        let body = Box::pin(control_request::post(dir, "/v1/backup", &request)).await?;
-        anyhow::Ok(serde_json::from_slice::<Summary>(&body.collect().await?.to_bytes())?)
+        Box::pin(Control::open(dir)?.post::<Summary>("/backup", &request)).await
     };
     options.for_each_zone(zones, post).await
 }

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
+use control_api::client::Control;
 use control_api::discovery::{DataDir, with_data_argument};
 use control_api::out;
-use http_body_util::BodyExt as _;
 
 use crate::doctor::{Check, FORMAT_HINT, TIMEOUT, check_world_file};
-use crate::{control_request, node_process};
+use crate::node_process;
 
 /// Check clocks, certificates, reachability, the store, Redis, buckets, search, push providers,
 /// issuers and disks
@@ -75,11 +75,7 @@ async fn execute(Options { data, config, node, advertise, json }: Options) -> an
 }
 
 async fn ask_local_mesh(data: &DataDir) -> anyhow::Result<Vec<Check>> {
-    let request = async {
-        let body = control_request::post(&data.path()?, "/v1/doctor", &()).await;
-        let body = body.context("cannot reach the local mesh")?;
-        anyhow::Ok(body.collect().await?.to_bytes())
-    };
-    let body = tokio::time::timeout(TIMEOUT * 5 / 3, Box::pin(request)).await;
-    Ok(serde_json::from_slice(&body.context("the mesh is not responding")??)?)
+    let request = async { Control::open(&data.path()?)?.post("/doctor", &()).await };
+    let checks = tokio::time::timeout(TIMEOUT * 5 / 3, Box::pin(request)).await;
+    checks.context("the mesh is not responding")?.context("cannot reach the local mesh")
 }

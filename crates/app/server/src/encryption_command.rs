@@ -6,16 +6,15 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use control_api::client::Control;
 use control_api::discovery::DataDir;
 use control_api::out;
-use http_body_util::BodyExt as _;
 use kms::{KeyError, KeyRecord, KeyStore, Kms};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use topology::World;
 use topology::world::Zone;
 
-use crate::control_request;
 use crate::node_process::config::CoreConfig;
 use crate::node_process::{context, store};
 
@@ -93,11 +92,7 @@ pub async fn run(command: Command) -> anyhow::Result<()> {
     let request = KeyRequest { zone: target.zone.clone(), action };
     let KeyRecord { keys } = match &target.config {
         Some(config) => Box::pin(request.execute_in_deployment(config)).await?,
-        None => {
-            let dir = target.data.path()?;
-            let body = control_request::post(&dir, "/v1/encryption", &request).await?;
-            serde_json::from_slice(&body.collect().await?.to_bytes())?
-        }
+        None => Control::open(&target.data.path()?)?.post("/encryption", &request).await?,
     };
     if target.json {
         return Ok(out::json(&json!({"zone": target.zone, "version": keys.len(), "keys": keys}))?);

@@ -6,6 +6,7 @@
 //! | [`node_process`] | `hearth core`, `edge` and `worker`: one node of a deployment |
 //! | `assembly` | builds a node, in the same way for both |
 //! | `founding` | stores the founding record, and compares the world with it |
+//! | `reload` | reports the parts of a reload, in the same way for both |
 //! | `residency` | searches for data outside its tenant's zone |
 //! | `services` | reads `services.toml` and starts the enabled services |
 //! | `status`, `gauges`, `observation` | report a node's state to `/status`, `/metrics` and the console |
@@ -25,7 +26,6 @@ mod assembly;
 pub mod authority;
 pub mod backup_command;
 mod backup_zone;
-mod control_request;
 mod doctor;
 pub mod doctor_command;
 pub mod encryption_command;
@@ -40,6 +40,7 @@ mod observation;
 mod pages;
 pub mod process_command;
 pub mod region_command;
+mod reload;
 mod residency;
 pub mod schema_command;
 mod services;

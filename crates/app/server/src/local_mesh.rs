@@ -495,7 +495,7 @@ impl LocalWorld {
         if signal == Signal::Stop || self.resources.site.is_none() {
             return ControlFlow::Break(());
         }
-        Box::pin(self.reload()).await;
+        Box::pin(self.reload_all()).await;
         ControlFlow::Continue(())
     }
 

@@ -38,7 +38,7 @@ mod peers;
 mod proxies;
 mod redis;
 pub(crate) mod region_change;
-pub(crate) mod reload;
+mod reload;
 mod reports;
 mod scrape;
 mod status;
@@ -54,7 +54,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use admin::console::{Meters, Recorder};
-use admin::{Admin, AdminOptions, NodeControl, Operator as _};
+use admin::{Admin, AdminOptions, ControlPlane, Operator as _};
 use anyhow::{Context as _, bail};
 use mesh::{Admission, MeshOptions};
 use net::{Net, OsNet};
@@ -240,10 +240,7 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
         match signal {
             Signal::Stop => break,
             Signal::Reload => {
-                let process = process.clone();
-                tokio::task::spawn_blocking(move || process.reload())
-                    .await
-                    .context("the reload panicked")?;
+                process.reload().await.map_err(anyhow::Error::msg)?;
             }
         }
     }
@@ -331,7 +328,7 @@ impl Process {
         let token = config.token_file.as_deref().map(context::read_secret).transpose()?;
         let console = Some(self.console(token.clone()));
         let world = Arc::clone(&self.shared.context.world);
-        let steering = Some(NodeControl { operator: Arc::new(self.clone()), world, token });
+        let control = Some(ControlPlane { operator: Arc::new(self.clone()), world, token });
         let mut hosts = config.hosts.clone();
         hosts.push(self.shared.context.address.mesh.host.clone());
         let (ready, status) = (self.clone(), self.clone());
@@ -345,7 +342,7 @@ impl Process {
             status,
             scope: telemetry::Scope::default(),
             refresh_metrics: Arc::new(move || scraped.refresh_metrics()),
-            control: steering,
+            control,
             console,
             hosts,
         })?)

@@ -1,15 +1,13 @@
 //! `hearth reload` and `hearth ready`, with which a service manager controls a running process.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use admin::ReloadOutcome;
-use anyhow::{Context as _, anyhow, ensure};
-use client::http::Plain;
+use anyhow::{Context as _, ensure};
+use control_api::client::Control;
 use control_api::discovery::{DataDir, LocalMesh};
-use control_api::{ControlProblem, out};
-use http::Method;
+use control_api::out;
 use tokio::time::timeout;
 
 use crate::node_process::context::read_secret;
@@ -36,26 +34,20 @@ pub struct Options {
 /// # Errors
 /// Fails if the process does not respond, or rejects a file. It has then applied the other files.
 pub async fn reload(options: Options) -> anyhow::Result<()> {
-    let (url, path, token) = if let Some(file) = &options.config {
+    let control = if let Some(file) = &options.config {
         let role = read_role(file, options.node.as_deref())?;
         let admin = &role.common().admin;
         let token_file = admin.token_file.as_deref().with_context(|| {
             let file = file.display();
             format!("{file}: set [admin] token_file and restart the node, or send it SIGHUP")
         })?;
-        (admin_url(admin.bind), "/reload", read_secret(token_file)?)
+        Control::new(&admin_url(admin.bind), &read_secret(token_file)?)
     } else {
-        let mesh = LocalMesh::find(&options.data.path()?)?;
-        (mesh.control, "/v1/reload", mesh.control_token)
+        Control::open(&options.data.path()?)?
     };
-    let http = Plain::new(Arc::new(net::OsNet));
-    let response = timeout(RELOAD_TIMEOUT, http.call(Method::POST, &url, path, &token)).await;
-    let response = response.context("the reload has not finished: read the server's log")?;
-    let (status, body) = response.map_err(|error| anyhow!("not responding at {url}: {error}"))?;
-    let ReloadOutcome { taken, refused } = serde_json::from_slice(&body).map_err(|_| {
-        let problem = serde_json::from_slice::<ControlProblem>(&body);
-        anyhow!(problem.map_or_else(|_| format!("{url} responded with {status}"), |it| it.message))
-    })?;
+    let reloaded = timeout(RELOAD_TIMEOUT, control.reload()).await;
+    let ReloadOutcome { taken, refused } =
+        reloaded.context("the reload has not finished: read the server's log")??;
     for what in taken {
         out::line(format_args!("reloaded {what}"))?;
     }

@@ -1,9 +1,9 @@
-//! The request and response types of the two control planes.
+//! The request and response types of the control plane.
 //!
-//! The local mesh serves its control API on loopback, with the control token from `hearth.json` as
-//! the bearer token. A deployed core serves failover, failback and moves on its admin listener,
-//! with the secret from its `[admin] token_file`. All responses are JSON. [`client`] has a client
-//! for each.
+//! The local mesh serves it on loopback, with the control token from `hearth.json` as the bearer
+//! token. A deployed node serves it on its admin listener, with the secret from its
+//! `[admin] token_file`, and without the prefix `/v1`, the drills and the export. All responses are
+//! JSON. [`client`] addresses both.
 //!
 //! | request | response |
 //! |---|---|

@@ -44,7 +44,7 @@ async fn check_token(
         _ => problem(
             StatusCode::UNAUTHORIZED,
             "missing or invalid token: send the secret from [admin] token_file as \
-             Authorization: Bearer",
+             Authorization: Bearer (for `hearth up`, the control token from hearth.json)",
         ),
     }
 }

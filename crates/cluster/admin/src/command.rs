@@ -1,8 +1,7 @@
 //! Admin commands.
 //!
-//! A command arrives through a node's admin listener, the console or the control API of the local
-//! mesh. Each of them parses it into an [`AdminCommand`] and passes it to the process's
-//! [`CommandHandler`].
+//! A command arrives through the control plane or the console. Both parse it into an
+//! [`AdminCommand`] and pass it to the process's [`CommandHandler`].
 
 use std::sync::Arc;
 
@@ -101,21 +100,19 @@ impl IntoResponse for Problem {
     }
 }
 
-/// The routes that admin listeners and the local control API have in common.
+/// The routes of the control plane that execute an [`AdminCommand`].
 #[derive(Clone)]
-pub struct CommandRoutes {
-    pub handler: Arc<dyn CommandHandler>,
+pub(crate) struct CommandRoutes {
+    pub(crate) handler: Arc<dyn CommandHandler>,
     /// Resolves region names.
-    pub world: Arc<World>,
-    /// The response status for an unknown region name.
-    pub unknown_region: StatusCode,
+    pub(crate) world: Arc<World>,
 }
 
 type Reply = Result<Json<Value>, Problem>;
 
 impl CommandRoutes {
     /// Builds the router. The caller must add authentication.
-    pub fn router(self) -> Router {
+    pub(crate) fn router(self) -> Router {
         Router::new()
             .route("/sessions/end", post(end_sessions))
             .route("/conversations/{id}/move/{region}", post(move_conversation))
@@ -143,8 +140,7 @@ impl CommandRoutes {
     fn region(&self, name: &str) -> Result<RegionId, Problem> {
         self.world.region_by_name(name).map(|region| region.id).ok_or_else(|| {
             let known: Vec<_> = self.world.regions.iter().map(|region| &*region.name).collect();
-            let message = format!("no region {name:?}; known regions: {}", known.join(", "));
-            Problem(self.unknown_region, message)
+            Problem::conflict(format!("no region {name:?}; known regions: {}", known.join(", ")))
         })
     }
 }

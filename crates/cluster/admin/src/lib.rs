@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`listener`] | serves `/healthz`, `/readyz`, `/status` and `/metrics` on a dedicated port |
 //! | [`command`] | admin commands, such as failover, and the trait that executes them |
-//! | [`operator`] | the authenticated routes of a node: admin commands, drain and reload |
+//! | [`operator`] | the control plane of a node and of `hearth up`: admin commands, drain and reload |
 //! | [`console`] | the state of the whole mesh, as a web page and as JSON |
 //! | [`telemetry`] | log and metrics initialization |
 
@@ -19,5 +19,5 @@ pub mod telemetry;
 
 pub use command::{AdminCommand, CommandHandler, Target};
 pub use listener::{Admin, AdminOptions, Readiness, serve};
-pub use operator::{NodeControl, Operator, ReloadOutcome};
+pub use operator::{ControlPlane, Operator, ReloadOutcome};
 pub use telemetry::LogFormat;

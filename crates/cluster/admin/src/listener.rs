@@ -2,7 +2,7 @@
 //!
 //! `/healthz` reports that the process is responsive, `/readyz` whether it should receive work and
 //! why not, `/status` its detailed state, and `/metrics` its metrics in the Prometheus text format.
-//! The listener also serves admin commands ([`operator`]) and the [`console`].
+//! The listener also serves the [`ControlPlane`] and the [`console`].
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::{self, Caller, problem};
 use crate::console::{self, Console};
-use crate::operator::{self, NodeControl};
+use crate::operator::ControlPlane;
 use crate::telemetry;
 
 /// Interval at which histogram samples are folded into their buckets, so that they do not
@@ -71,7 +71,7 @@ pub struct AdminOptions {
     /// Called before each scrape, to update the gauges that are derived from the node's state.
     pub refresh_metrics: Arc<dyn Fn() + Send + Sync>,
     /// Enables the routes for admin commands, drain and reload.
-    pub control: Option<NodeControl>,
+    pub control: Option<ControlPlane>,
     /// Enables the console.
     pub console: Option<Arc<Console>>,
     /// Host names allowed for `/status` and the console, in addition to IP addresses and
@@ -190,8 +190,8 @@ fn with_panics(
     })
 }
 
-/// Builds the router. Health probes and `/metrics` accept any `Host`, and so do the [`operator`]
-/// routes, which require a token.
+/// Builds the router. Health probes and `/metrics` accept any `Host`, and so does the
+/// [`ControlPlane`], which requires a token.
 fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
     telemetry::metrics();
     let readiness = with_panics(Arc::clone(&options.readiness), tasks);
@@ -199,7 +199,7 @@ fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
     let console = options.console.clone().map(|it| console::routes::router(it, tasks.stopping()));
     let views =
         console.unwrap_or_default().route("/status", get(move || async move { Json(status()) }));
-    let control = options.control.clone().map(|it| operator::router(it, options.console.clone()));
+    let control = options.control.as_ref().map(|it| it.audited_router(options.console.clone()));
     let (probe, refresh_node) = (Arc::clone(&readiness), Arc::clone(&options.refresh_metrics));
     let scope = options.scope;
     let refresh = move || {

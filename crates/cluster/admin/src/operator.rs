@@ -1,5 +1,7 @@
-//! The authenticated routes of a node: drain, undrain, reload, conversation moves, failover,
-//! failback and ending sessions. They require the token that the node was started with. A node
+//! The control plane: the authenticated routes for admin commands, drain and reload.
+//!
+//! A deployed node serves them on its admin listener. `hearth up` serves them on a separate port,
+//! together with its drills. They require the token that the process was started with. A node
 //! without a token rejects them all.
 
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
+use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 use topology::World;
 
@@ -17,7 +20,8 @@ use crate::access::{self, Caller, problem};
 use crate::command::{CommandHandler, CommandRoutes};
 use crate::console::{CommandLine, Console};
 
-/// The lifecycle operations of a node.
+/// The lifecycle operations of a process.
+#[boxed_async]
 pub trait Operator: CommandHandler {
     /// Starts handing over the node's work and stops accepting new work. Returns immediately;
     /// `/status` reports the progress. Idempotent.
@@ -33,8 +37,11 @@ pub trait Operator: CommandHandler {
     /// Same as [`Operator::drain`].
     fn undrain(&self) -> Result<(), String>;
 
-    /// Reloads the node's files. May block while it reads them.
-    fn reload(&self) -> ReloadOutcome;
+    /// Reloads the process's files.
+    ///
+    /// # Errors
+    /// Returns the reason if the process cannot reload at all. A rejected file is not an error.
+    async fn reload(&self) -> Result<ReloadOutcome, String>;
 }
 
 /// The result of a reload. Rejected parts keep their previous configuration.
@@ -46,10 +53,10 @@ pub struct ReloadOutcome {
     pub refused: Vec<String>,
 }
 
-/// The target and the credentials of a node's authenticated routes.
+/// The target and the credentials of the authenticated routes.
 #[derive(Clone)]
-pub struct NodeControl {
-    /// The node that executes the commands.
+pub struct ControlPlane {
+    /// The process that executes the commands.
     pub operator: Arc<dyn Operator>,
     /// Resolves region names.
     pub world: Arc<World>,
@@ -57,23 +64,34 @@ pub struct NodeControl {
     pub token: Option<String>,
 }
 
-/// Builds the authenticated routes. Their commands appear in the history of `console`.
-pub(super) fn router(control: NodeControl, console: Option<Arc<Console>>) -> Router {
-    let NodeControl { operator, world, token } = control;
-    let mut handler: Arc<dyn CommandHandler> = operator.clone();
-    if let Some(console) = &console {
-        handler = Arc::new(CommandLine(Arc::clone(console)));
+impl ControlPlane {
+    /// Builds the authenticated routes, including `additional`. Commands appear in the history of
+    /// `console`.
+    pub fn router(&self, console: Option<Arc<Console>>, additional: Router) -> Router {
+        access::with_secret(self.routes(console).merge(additional), self.token.as_deref())
     }
-    let commands = CommandRoutes { handler, world, unknown_region: StatusCode::CONFLICT };
-    let routes = Router::new()
-        .route("/drain", post(drain))
-        .route("/undrain", post(undrain))
-        .route("/reload", post(reload))
-        .route_layer(middleware::from_fn_with_state(console, add_to_history))
-        .with_state(operator)
-        .merge(commands.router())
-        .route_layer(middleware::from_fn(audit));
-    access::with_secret(routes, token.as_deref())
+
+    /// Like [`Self::router`], for a listener that other machines can reach: logs each authenticated
+    /// request with the caller's address.
+    pub(crate) fn audited_router(&self, console: Option<Arc<Console>>) -> Router {
+        let routes = self.routes(console).route_layer(middleware::from_fn(audit));
+        access::with_secret(routes, self.token.as_deref())
+    }
+
+    fn routes(&self, console: Option<Arc<Console>>) -> Router {
+        let handler: Arc<dyn CommandHandler> = match &console {
+            Some(console) => Arc::new(CommandLine(Arc::clone(console))),
+            None => self.operator.clone(),
+        };
+        let commands = CommandRoutes { handler, world: Arc::clone(&self.world) };
+        Router::new()
+            .route("/drain", post(drain))
+            .route("/undrain", post(undrain))
+            .route("/reload", post(reload))
+            .route_layer(middleware::from_fn_with_state(console, add_to_history))
+            .with_state(Arc::clone(&self.operator))
+            .merge(commands.router())
+    }
 }
 
 async fn add_to_history(
@@ -119,9 +137,11 @@ async fn undrain(State(operator): State<Arc<dyn Operator>>) -> Response {
 }
 
 async fn reload(State(operator): State<Arc<dyn Operator>>) -> Response {
-    match tokio::task::spawn_blocking(move || operator.reload()).await {
-        Ok(reloaded) if reloaded.refused.is_empty() => Json(reloaded).into_response(),
-        Ok(reloaded) => (StatusCode::CONFLICT, Json(reloaded)).into_response(),
+    // The reload must finish even if the client disconnects.
+    match tokio::spawn(async move { operator.reload().await }).await {
+        Ok(Ok(reloaded)) if reloaded.refused.is_empty() => Json(reloaded).into_response(),
+        Ok(Ok(reloaded)) => (StatusCode::CONFLICT, Json(reloaded)).into_response(),
+        Ok(Err(reason)) => problem(StatusCode::CONFLICT, &reason),
         Err(error) => problem(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
     }
 }

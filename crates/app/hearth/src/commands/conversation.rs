@@ -1,8 +1,7 @@
 //! `hearth conversation`: moves a conversation to another home region while it stays in use.
 
 use clap::{Args, Subcommand};
-use control_api::MoveStatus;
-use control_api::client::{AdminEndpoint, Control};
+use control_api::client::AdminEndpoint;
 use control_api::discovery::DataDir;
 use control_api::out;
 use wire::ConversationId;
@@ -42,15 +41,8 @@ pub(crate) struct Move {
 /// Fails if the mesh is unreachable or rejects the move.
 pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
     let Command::Move(args) = command;
-    let path = format!("/conversations/{}/move/{}", args.conversation, args.to);
-    let moved: MoveStatus = match args.core.execute(&path).await? {
-        Some(moved) => moved,
-        None => {
-            Control::open(&args.data.path()?)?
-                .move_conversation(&args.conversation, &args.to)
-                .await?
-        }
-    };
+    let control = args.core.control(&args.data)?;
+    let moved = control.move_conversation(&args.conversation, &args.to).await?;
     if args.json {
         out::json(&moved)?;
     } else {

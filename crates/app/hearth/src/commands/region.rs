@@ -223,7 +223,8 @@ pub(crate) async fn node(command: NodeCommand) -> anyhow::Result<()> {
         NodeCommand::Kill(node) => (node, "kill", "killed"),
         NodeCommand::Restore(node) => (node, "restore", "restored"),
     };
-    let region = Control::open(&node.common.data.path()?)?.change_node(&node.node, verb).await?;
+    let control = Control::open(&node.common.data.path()?)?;
+    let region: RegionStatus = control.execute(&format!("/nodes/{}/{verb}", node.node)).await?;
     if node.common.json {
         out::json(&region)?;
     } else {
@@ -284,10 +285,9 @@ async fn run_failover(
     common: &Common,
 ) -> anyhow::Result<()> {
     let started = Instant::now();
-    let status = match core.execute(&format!("/regions/{name}/{command}")).await? {
-        Some(status) => status,
-        None => Control::open(&common.data.path()?)?.fail_region(name, command).await?,
-    };
+    let control = core.control(&common.data)?;
+    control.check_region(name)?;
+    let status: FailoverStatus = control.execute(&format!("/regions/{name}/{command}")).await?;
     if common.json {
         out::json(&status)?;
     } else {

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use client::http::encode;
 use control_api::EndedSessions;
-use control_api::client::{AdminEndpoint, Control};
+use control_api::client::AdminEndpoint;
 use control_api::discovery::DataDir;
 use control_api::out;
 
@@ -47,10 +47,8 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<()> {
     if let Some(user) = &args.user {
         query.push_str(&format!("&user={}", encode(user)));
     }
-    let ended: EndedSessions = match args.edge.execute(&format!("/sessions/end?{query}")).await? {
-        Some(ended) => ended,
-        None => Control::open(&args.data.path()?)?.end_sessions(&query).await?,
-    };
+    let control = args.edge.control(&args.data)?;
+    let ended: EndedSessions = control.execute(&format!("/sessions/end?{query}")).await?;
     if args.json {
         out::json(&ended)?;
     } else {

@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use boxed_async::boxed_async;
+use control_api::client::Control;
 use export::{Batch, Cursors, Source, SourceError};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use service::egress::ZoneHosts;
 
-use crate::control_request;
 use crate::local_mesh::export::ExportRequest;
 
 pub(super) struct LocalLog {
@@ -28,7 +28,7 @@ impl LocalLog {
 
     async fn request(&self, from: Option<Cursors>) -> anyhow::Result<Incoming> {
         let params = ExportRequest { zone: self.zone.clone(), hosts: self.hosts.clone(), from };
-        control_request::post(&self.dir, "/v1/export", &params).await
+        Control::open(&self.dir)?.stream("/export", &params).await
     }
 }
 

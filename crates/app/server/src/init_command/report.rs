@@ -11,7 +11,7 @@ use super::SECRETS;
 use super::database::{REPLICATION_FILE, SETUP_FILE};
 use super::output::Change;
 use super::plan::{Plan, Role};
-use crate::node_process::reload::without_tenants;
+use crate::reload::without_tenants;
 
 const DATABASE_FILES: [&str; 2] = ["cassandra/cassandra.yaml", "scylla/scylla.yaml"];
 

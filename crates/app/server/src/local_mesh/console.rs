@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use ::admin::{AdminCommand, CommandHandler, Target};
+use ::admin::{AdminCommand, CommandHandler, Operator, ReloadOutcome, Target};
 use admin::console::{
     Console, ConsoleOptions, Conversation, Cursor, Deployment, Infrastructure, NoReport, Report,
 };
@@ -193,5 +193,23 @@ impl Deployment for LocalWorld {
 impl CommandHandler for LocalWorld {
     async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
         self.run_command(command).await.map_err(|error| format!("{error:#}"))
+    }
+}
+
+#[boxed_async]
+impl Operator for LocalWorld {
+    fn drain(&self) -> Result<(), String> {
+        Err(WHOLE_REGIONS.to_owned())
+    }
+
+    fn undrain(&self) -> Result<(), String> {
+        Err(WHOLE_REGIONS.to_owned())
+    }
+
+    async fn reload(&self) -> Result<ReloadOutcome, String> {
+        if self.resources.site.is_none() {
+            return Err("a demo does not reload its files: restart it".to_owned());
+        }
+        Ok(self.reload_all().await)
     }
 }

@@ -1,16 +1,14 @@
-//! The control API of the local mesh, used by `hearth region` and similar commands. See
-//! [`control_api`] for the requests.
+//! The routes that `hearth up` adds to the [`ControlPlane`]: the drills, and the commands that need
+//! its embedded store. See [`control_api`] for the requests.
 
 use std::sync::Arc;
 
-use admin::command::{CommandRoutes, Problem};
+use admin::command::Problem;
 use admin::console::{CommandLine, Console, QuorumState};
-use admin::{AdminCommand, CommandHandler as _, ReloadOutcome, Target};
+use admin::{AdminCommand, CommandHandler as _, ControlPlane, Target};
 use axum::body::Body;
-use axum::extract::{Path, Query, Request, State};
-use axum::http::{StatusCode, header};
-use axum::middleware::{self, Next};
-use axum::response::{IntoResponse, Response};
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use control_api::{LinkStatus, RegionStatus, ZoneQuorum};
@@ -30,42 +28,20 @@ type Shared = State<(Arc<LocalWorld>, Arc<Console>)>;
 
 /// Builds the router. All routes require the control token.
 pub(super) fn router(mesh: Arc<LocalWorld>, console: Arc<Console>, token: String) -> Router {
-    let token: Arc<str> = format!("Bearer {token}").into();
-    let commands = CommandRoutes {
-        handler: Arc::new(CommandLine(Arc::clone(&console))),
-        world: Arc::clone(&mesh.resources.world),
-        unknown_region: StatusCode::NOT_FOUND,
-    };
-    Router::new()
-        .route("/v1/regions", get(regions))
-        .route("/v1/regions/{region}/{verb}", post(change_region))
-        .route("/v1/nodes/{region}/{role}/{name}/{verb}", post(change_node))
-        .route("/v1/links/{a}/{b}/degrade", post(degrade_link))
-        .route("/v1/links/{a}/{b}/{verb}", post(change_link))
-        .route("/v1/doctor", post(doctor))
-        .route("/v1/reload", post(reload))
-        .route("/v1/backup", post(back_up))
-        .route("/v1/encryption", post(encryption))
-        .route("/v1/export", post(export))
-        .with_state((mesh, console))
-        .nest("/v1", commands.router())
-        .layer(middleware::from_fn(move |request, next| {
-            authorize(Arc::clone(&token), request, next)
-        }))
-}
-
-async fn authorize(token: Arc<str>, request: Request, next: Next) -> Response {
-    let presented =
-        request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    if presented == Some(&*token) {
-        next.run(request).await
-    } else {
-        Problem(
-            StatusCode::UNAUTHORIZED,
-            "missing or invalid token: use the control token from hearth.json".into(),
-        )
-        .into_response()
-    }
+    let additional = Router::new()
+        .route("/regions", get(regions))
+        .route("/regions/{region}/{verb}", post(change_region))
+        .route("/nodes/{region}/{role}/{name}/{verb}", post(change_node))
+        .route("/links/{a}/{b}/degrade", post(degrade_link))
+        .route("/links/{a}/{b}/{verb}", post(change_link))
+        .route("/doctor", post(doctor))
+        .route("/backup", post(back_up))
+        .route("/encryption", post(encryption))
+        .route("/export", post(export))
+        .with_state((Arc::clone(&mesh), Arc::clone(&console)));
+    let world = Arc::clone(&mesh.resources.world);
+    let control = ControlPlane { operator: mesh, world, token: Some(token) };
+    Router::new().nest("/v1", control.router(Some(console), additional))
 }
 
 async fn regions(State((mesh, console)): Shared) -> Json<Vec<RegionStatus>> {
@@ -191,17 +167,6 @@ async fn doctor(State((mesh, _)): Shared) -> Result<Json<Vec<Check>>, Problem> {
     super::doctor::settle(&mesh).await;
     let checks = tokio::task::spawn_blocking(move || super::doctor::run(&mesh)).await;
     checks.map_err(Problem::conflict)?.map(Json).map_err(Problem::conflict)
-}
-
-async fn reload(State((mesh, console)): Shared) -> Result<Json<ReloadOutcome>, Problem> {
-    if mesh.resources.site.is_none() {
-        return Err(Problem::conflict("a demo does not reload its files: restart it"));
-    }
-    // The reload must finish even if the client disconnects.
-    let reloaded = tokio::spawn(async move { mesh.reload().await }).await;
-    let reloaded = reloaded.map_err(Problem::conflict)?;
-    console.record_finished("reload", None, reloaded.refused.is_empty());
-    Ok(Json(reloaded))
 }
 
 async fn export(

@@ -14,23 +14,15 @@ use topology::World;
 use super::site::{self, Security};
 use super::{LocalWorld, schedule, scrape};
 use crate::assembly::Component;
-use crate::node_process::reload::{report, without_tenants};
+use crate::reload::{combine, without_tenants};
 
 impl LocalWorld {
-    pub(super) async fn reload(&self) -> ReloadOutcome {
+    pub(super) async fn reload_all(&self) -> ReloadOutcome {
         let _reloading = self.reloading.lock().await;
         let prepared = self.resources.world.tenants_with_accounts();
-        let mut reloaded = ReloadOutcome::default();
-        for outcome in [self.reload_certificate(), self.reload_world()] {
-            let outcome = outcome.map_err(|why| format!("{why:#}").replace('\n', " "));
-            for what in outcome.iter().flatten() {
-                out::note(format_args!("reloaded {what}"));
-            }
-            report(&outcome);
-            match outcome {
-                Ok(applied) => reloaded.taken.extend(applied),
-                Err(why) => reloaded.refused.push(why),
-            }
+        let mut reloaded = combine([self.reload_certificate(), self.reload_world()]);
+        for what in &reloaded.taken {
+            out::note(format_args!("reloaded {what}"));
         }
         for setup in Box::pin(self.prepare_tenants(&prepared)).await {
             let hint = format!("to create the new tenant's first admin, open {}", setup.url);

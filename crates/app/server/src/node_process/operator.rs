@@ -15,6 +15,7 @@ use crate::residency::Report;
 
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+#[boxed_async]
 impl Operator for Process {
     fn drain(&self) -> Result<(), String> {
         let Some(drain) = self.shared.lifecycle.drain()? else { return Ok(()) };
@@ -40,8 +41,10 @@ impl Operator for Process {
         })
     }
 
-    fn reload(&self) -> ReloadOutcome {
-        self.reload_all()
+    async fn reload(&self) -> Result<ReloadOutcome, String> {
+        let process = self.clone();
+        let reloaded = tokio::task::spawn_blocking(move || process.reload_all()).await;
+        reloaded.map_err(|error| format!("the reload panicked: {error}"))
     }
 }
 

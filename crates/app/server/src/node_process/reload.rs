@@ -13,13 +13,14 @@ use admin::ReloadOutcome;
 use anyhow::{Context as _, bail};
 use mesh::Admission;
 use tokio::runtime::Handle;
-use topology::{Founding, Jwks, MeshId, World};
+use topology::{Founding, Jwks, MeshId};
 
 use super::config::{Common, EdgeConfig, Role};
 use super::context::{admission_of, own_address, read_revoked, read_world};
 use super::{Process, store_credentials, tls};
 use crate::assembly::Component;
 use crate::founding::cluster::ClusterRecord;
+use crate::reload::{combine, without_tenants};
 
 /// A group of files that are applied together.
 #[derive(Clone, Copy)]
@@ -75,47 +76,23 @@ fn world_files(path: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Logs and counts the outcome of reloading one part.
-pub(crate) fn report(outcome: &Result<Vec<String>, String>) {
-    match outcome {
-        Ok(applied) => {
-            metrics::counter!("hearth_config_reloads_total", "outcome" => "applied").increment(1);
-            applied.iter().for_each(|what| tracing::info!(what, "reloaded"));
-        }
-        Err(why) => {
-            metrics::counter!("hearth_config_reloads_total", "outcome" => "rejected").increment(1);
-            tracing::error!(why, "reload failed, keeping the previous configuration");
-        }
-    }
-}
-
 impl Process {
     /// Reloads all parts independently, so that an error in one does not block the others.
     pub(super) fn reload_all(&self) -> ReloadOutcome {
-        let mut reloaded = ReloadOutcome::default();
-        for part in Part::ALL {
-            let outcome = self.reload_part(part);
-            report(&outcome);
-            match outcome {
-                Ok(applied) => reloaded.taken.extend(applied),
-                Err(why) => reloaded.refused.push(why),
-            }
-        }
-        reloaded
+        combine(Part::ALL.into_iter().map(|part| self.reload_part(part)))
     }
 
     /// Returns what was applied, or why nothing was. Blocks.
-    pub(super) fn reload_part(&self, part: Part) -> Result<Vec<String>, String> {
+    pub(super) fn reload_part(&self, part: Part) -> anyhow::Result<Vec<String>> {
         let _reloading = self.shared.reloading[part as usize].lock();
-        let outcome = match part {
+        match part {
             Part::Mesh => self.renew(),
             Part::EdgeTls => self.renew_edge(),
             Part::Store => self.renew_store(),
             Part::World => self.reload_world(),
             Part::Addresses => self.reload_addresses(&mut self.shared.admission.lock()),
             Part::Revocations => self.reload_revocations(&mut self.shared.admission.lock()),
-        };
-        outcome.map_err(|why| format!("{why:#}").replace('\n', " "))
+        }
     }
 
     fn renew(&self) -> anyhow::Result<Vec<String>> {
@@ -241,12 +218,4 @@ impl Process {
         mesh.set_admission(admission.clone());
         Ok(vec![format!("{} revoked certificates", admission.revoked.len())])
     }
-}
-
-/// Returns the part of the world that cannot change at runtime.
-pub(crate) fn without_tenants(world: &World) -> World {
-    let mut world = World::clone(world);
-    world.tenants.clear();
-    world.reset_tenants();
-    world
 }

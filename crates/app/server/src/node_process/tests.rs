@@ -190,7 +190,7 @@ async fn a_drain_is_reported_and_can_be_cancelled() {
 async fn a_reload_applies_allowed_changes_and_rejects_others_with_a_reason() {
     let dir = ConfigDir::new();
     let process = dir.started().await;
-    let reload = || process.reload();
+    let reload = || process.reload_all();
     let applied = reload();
     assert!(applied.refused.is_empty() && applied.taken.len() == 4, "{applied:?}");
 
@@ -256,13 +256,13 @@ async fn the_client_facing_certificate_is_read_at_startup_and_on_reload() {
 
     let process = dir.started().await;
     issue();
-    let ReloadOutcome { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload_all();
     assert!(
         refused.is_empty() && taken[1].contains("edge.pem: new client connections"),
         "{taken:?}"
     );
     dir.write("edge.key.pem", "no key");
-    let ReloadOutcome { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload_all();
     assert!(taken.len() == 4 && refused[0].contains("edge.pem: no private key"), "{refused:?}");
     process.shutdown().await;
 }
@@ -283,7 +283,7 @@ async fn a_reload_can_add_tenants_but_not_remove_them() {
     };
     let zone = context.world.zones[0].name.clone();
     add_tenant(&zone);
-    let ReloadOutcome { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload_all();
     assert!(refused.is_empty() && taken.iter().any(|line| line.contains("tenants")), "{taken:?}");
     assert_eq!(context.world.tenancy(&new).unwrap().zone, context.world.zones[0].id);
     assert_ne!(digest(), before, "the node advertises the new world digest");
@@ -294,10 +294,10 @@ async fn a_reload_can_add_tenants_but_not_remove_them() {
             .unwrap()
             .replace("durability = \"region\"\n", "durability = \"multi-region\"\n"),
     );
-    let refused = process.reload().refused;
+    let refused = process.reload_all().refused;
     assert!(refused.len() == 1, "{refused:?}");
     dir.write("world.toml", &world(""));
-    let refused = process.reload().refused;
+    let refused = process.reload_all().refused;
     assert!(refused.len() == 1 && refused[0].contains("tenant new: `name`"), "{refused:?}");
     assert!(context.world.tenancy(&new).is_some());
     process.shutdown().await;
@@ -309,14 +309,14 @@ async fn a_reload_rereads_identity_provider_keys() {
     let process = dir.started().await;
     let provider = "issuer = \"https://id\"\njwks_file = \"id.json\"";
     dir.write("world.toml", &world(provider));
-    let error = process.reload().refused;
+    let error = process.reload_all().refused;
     assert!(
         error.len() == 1 && error[0].contains("cannot read") && error[0].contains("id.json"),
         "{error:?}"
     );
     let key = "{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"kid\":\"1\",\"x\":\"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo\"}";
     dir.write("id.json", &format!("{{\"keys\":[{key}]}}"));
-    let ReloadOutcome { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload_all();
     assert!(
         refused.is_empty() && taken[2].ends_with("the keys of 1 identity providers"),
         "{taken:?} {refused:?}"
@@ -353,7 +353,9 @@ async fn an_edge_that_joins_by_pattern_announces_its_own_address() {
     dir.issue("r1/edge/*");
     let process = dir.started().await;
     assert_ne!(process.node().unwrap().mesh.local_addr().port(), 0);
-    assert!(process.node().unwrap().mesh.has_edge_pool() && process.reload().refused.is_empty());
+    assert!(
+        process.node().unwrap().mesh.has_edge_pool() && process.reload_all().refused.is_empty()
+    );
     process.shutdown().await;
     for (mesh, expected) in [
         ("", "pass --advertise"),

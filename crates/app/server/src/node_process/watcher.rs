@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use super::Process;
 use super::config::Role;
-use super::reload::{Part, report};
+use super::reload::Part;
+use crate::reload::report;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Polls between attempts to apply rejected files. A certificate may not be valid yet, or the store

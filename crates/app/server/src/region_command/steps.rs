@@ -166,8 +166,8 @@ impl Change {
     }
 
     async fn ask_core<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
-        let response = Box::pin(self.options.core.execute::<T>(path)).await?;
-        response.context("this step needs --admin and --token-file of a core in another region")
+        let hint = "this step needs --admin and --token-file of a core in another region";
+        self.options.core.node()?.context(hint)?.execute(path).await
     }
 }
 

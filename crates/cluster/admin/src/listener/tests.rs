@@ -19,7 +19,7 @@ async fn start(readiness: impl Fn() -> Readiness + Send + Sync + 'static) -> Adm
 
 async fn start_with(
     readiness: impl Fn() -> Readiness + Send + Sync + 'static,
-    control: Option<NodeControl>,
+    control: Option<ControlPlane>,
 ) -> Admin {
     let listener = net::OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let status = Arc::new(|| serde_json::json!({"node": "eu-west/core/1"}));
@@ -125,6 +125,7 @@ impl CommandHandler for FakeOperator {
     }
 }
 
+#[boxed_async::boxed_async]
 impl Operator for FakeOperator {
     fn drain(&self) -> Result<(), String> {
         self.calls.lock().unwrap().push("drain");
@@ -136,11 +137,11 @@ impl Operator for FakeOperator {
         Ok(())
     }
 
-    fn reload(&self) -> ReloadOutcome {
+    async fn reload(&self) -> Result<ReloadOutcome, String> {
         self.calls.lock().unwrap().push("reload");
         let refused =
             if self.refuses.load(Ordering::SeqCst) { vec!["the world".into()] } else { vec![] };
-        ReloadOutcome { taken: vec!["the certificate".into()], refused }
+        Ok(ReloadOutcome { taken: vec!["the certificate".into()], refused })
     }
 }
 
@@ -150,7 +151,7 @@ async fn admin_commands_require_the_correct_token() {
     let world = Arc::new(World::default_world());
     let shard = world.all_shards()[0];
     let id = ConversationId { kind: ConversationKind::Group, shard, unique: [7; 16] };
-    let control = NodeControl { operator: operator.clone(), world, token: Some("secret".into()) };
+    let control = ControlPlane { operator: operator.clone(), world, token: Some("secret".into()) };
     let admin = start_with(Readiness::default, Some(control)).await;
     for token in [None, Some("wrong"), Some("")] {
         for path in [
@@ -202,7 +203,7 @@ async fn admin_commands_require_the_correct_token() {
 #[tokio::test]
 async fn a_node_without_a_token_rejects_commands_with_a_hint() {
     let world = Arc::new(World::default_world());
-    let control = NodeControl { operator: Arc::new(FakeOperator::default()), world, token: None };
+    let control = ControlPlane { operator: Arc::new(FakeOperator::default()), world, token: None };
     let admin = start_with(Readiness::default, Some(control)).await;
     let (status, text) = http_request(&admin, "POST", "/drain", Some("anything")).await;
     assert!(status == 403 && text.contains("[admin] token_file"), "{status} {text}");

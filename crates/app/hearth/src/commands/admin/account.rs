@@ -49,7 +49,7 @@ pub(super) async fn run(command: Command) -> anyhow::Result<()> {
     let username = username.map(|username| parameter("username", &username));
     query.extend(username.clone());
     let path = format!("/accounts/code?{}", query.join("&"));
-    let mut code: AccountCode = core.execute_anywhere(&data, &path).await?;
+    let mut code: AccountCode = core.control(&data)?.execute(&path).await?;
     if let Some(username) = username {
         code.url = format!("{}&{username}", code.url);
     }

@@ -1,7 +1,7 @@
 //! `hearth admin residency`: checks that no tenant's data is stored outside its zone.
 
 use anyhow::ensure;
-use control_api::client::{AdminEndpoint, Control};
+use control_api::client::AdminEndpoint;
 use control_api::discovery::DataDir;
 use control_api::out;
 use control_api::{Place, TenantResidency};
@@ -26,15 +26,13 @@ pub(crate) struct Options {
 /// # Errors
 /// Fails if data was found outside its zone, or if a place could not be inspected.
 pub(super) async fn run(options: Options) -> anyhow::Result<()> {
-    let tenants: Vec<TenantResidency> = match options.node.execute("/residency").await? {
-        Some(tenants) => {
-            out::note(
-                "inspected all keyspaces, but only this node's folder, buckets and search clusters",
-            );
-            tenants
-        }
-        None => Control::open(&options.data.path()?)?.residency().await?,
-    };
+    let control = options.node.control(&options.data)?;
+    let tenants: Vec<TenantResidency> = control.execute("/residency").await?;
+    if !control.is_local() {
+        out::note(
+            "inspected all keyspaces, but only this node's folder, buckets and search clusters",
+        );
+    }
     for tenant in &tenants {
         if options.json { out::json(tenant)? } else { out::line(describe(tenant))? }
     }
