@@ -6,7 +6,6 @@ mod scans;
 mod traffic;
 
 use std::future::Future;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use conversation::log::LogRow;
 use conversation::projection::{HeadRow, StampedRow};
 use conversation::shard::{Cas, FenceMode, Nonce};
 use hearth_stories::deployment::{Servers, fresh_prefix};
+use hearth_stories::files::dir_contains;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use store::conformance::{self, REGIONS, Subject};
@@ -142,30 +142,6 @@ impl Subject for World {
             None => self.connections[usize::from(region.0) - 1].tables_contain(needle).await,
         }
     }
-}
-
-fn dir_contains(dir: &Path, needle: &[u8]) -> bool {
-    std::fs::read_dir(dir).into_iter().flatten().flatten().any(|entry| {
-        let path = entry.path();
-        // A file may disappear during the search. It was then compacted into another file, which
-        // this search or the next one covers.
-        if path.is_dir() {
-            dir_contains(&path, needle)
-        } else {
-            std::fs::read(&path).is_ok_and(|it| contains(&it, needle))
-        }
-    })
-}
-
-fn contains(haystack: &[u8], needle: &[u8]) -> bool {
-    let mut rest = haystack;
-    while let Some(index) = rest.iter().position(|byte| *byte == needle[0]) {
-        if rest[index..].starts_with(needle) {
-            return true;
-        }
-        rest = &rest[index + 1..];
-    }
-    false
 }
 
 /// Returns a shard numbered from 10,000, because the conformance suite uses the shards from 0.

@@ -2,16 +2,15 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
-use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, NodeRole};
+use hearth_stories::files::copy_contents;
 use hearth_stories::load::{Load, Pace};
+use hearth_stories::process::try_run;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
 use test_cluster::cassandra::Node as Server;
-use wire::{TenantId, UserId};
 
 use crate::losses::console_shows;
 
@@ -38,15 +37,15 @@ impl<'a> SmallDiskServer<'a> {
         let dir = server.dir().expect("it is owned by this process").to_owned();
         let this = Self { server, staging: dir.with_extension("aside"), dir };
         server.kill();
-        let used = run("du", &["-sm", this.dir.to_str().unwrap()]).unwrap();
+        let used = try_run("du", &["-sm", this.dir.to_str().unwrap()]).unwrap();
         let used: usize = used.split_whitespace().next().unwrap().parse().unwrap();
         let size = format!("size={}m", used + FREE_MIB);
         fs::rename(&this.dir, &this.staging).unwrap();
         fs::create_dir(&this.dir).unwrap();
         let dir = this.dir.to_str().unwrap();
-        let mounted = run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs", dir]).is_some();
+        let mounted = try_run("mount", &["-t", "tmpfs", "-o", &size, "tmpfs", dir]).is_some();
         if mounted {
-            this.copy(&this.staging, &this.dir);
+            copy_contents(&this.staging, &this.dir);
             fs::remove_dir_all(&this.staging).unwrap();
         } else {
             fs::remove_dir(&this.dir).unwrap();
@@ -55,12 +54,6 @@ impl<'a> SmallDiskServer<'a> {
         }
         server.start();
         mounted.then_some(this)
-    }
-
-    fn copy(&self, from: &std::path::Path, to: &std::path::Path) {
-        let from = from.join(".");
-        run("cp", &["-a", from.to_str().unwrap(), to.to_str().unwrap()])
-            .expect("failed to copy the server's files");
     }
 
     /// Fills all remaining space. Call it repeatedly, because the server frees some space again.
@@ -84,18 +77,12 @@ impl Drop for SmallDiskServer<'_> {
             self.server.kill();
         }
         fs::create_dir(&self.staging).unwrap();
-        self.copy(&self.dir, &self.staging);
-        run("umount", &["--lazy", self.dir.to_str().unwrap()]);
+        copy_contents(&self.dir, &self.staging);
+        try_run("umount", &["--lazy", self.dir.to_str().unwrap()]);
         fs::remove_dir(&self.dir).unwrap();
         fs::rename(&self.staging, &self.dir).unwrap();
         self.server.start();
     }
-}
-
-/// Runs a command, and returns its output if it succeeds.
-fn run(program: &str, args: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(args).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,10 +96,7 @@ async fn a_full_server_disk_stops_only_the_writes_that_need_it_until_space_is_fr
     }
     let Some(disk) = SmallDiskServer::new(server) else { return };
     deployment.repair().await;
-    let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
-    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
-    let (tenant, ann) = (TenantId::new("demo").unwrap(), UserId::new("ann").unwrap());
-    let token = issuer.issue(&tenant, &ann, None, 3_600, now_ms);
+    let token = deployment.token("demo", "ann", &[]);
     let base = deployment.edges_from(1).remove(0);
     let group =
         json!({"name": "here", "members": [], "home_region": "eu-west", "durability": "region"});

@@ -13,8 +13,8 @@ use hearth_stories::user::User;
 use hearth_stories::{HANG_TIMEOUT, app, eventually, eventually_within};
 use serde_json::{Value, json};
 use test_cluster::Network;
+use wire::Durability;
 use wire::version::Feature;
-use wire::{Durability, TenantId, UserId};
 
 use crate::losses::Survivors;
 
@@ -127,11 +127,10 @@ async fn an_application_finds_lists_and_freezes_its_groups(deployment: &Deployme
 }
 
 async fn devices_in_two_regions_exchange_encrypted_messages(deployment: &Deployment) {
-    let issuer = auth::DevIssuer::load(&deployment.dir().join("keys")).unwrap();
-    let (tenant, now_ms) = (TenantId::new("demo").unwrap(), tasks::clock::unix_ms());
+    let now_ms = tasks::clock::unix_ms();
     let device = |n: usize| {
         let user = format!("e2ee-{now_ms}-{n}");
-        let token = issuer.issue(&tenant, &UserId::new(&user).unwrap(), None, 3_600, now_ms);
+        let token = deployment.token("demo", &user, &[]);
         Offline::with_token(deployment.edges_from(n + 1), &user, token)
     };
     Box::pin(approve_commit_and_send(device)).await;

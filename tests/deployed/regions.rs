@@ -4,7 +4,6 @@
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
-use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, FOURTH_REGION, Node, NodeRole, REGIONS, world};
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::media::fetch;
@@ -189,10 +188,7 @@ impl Operator {
     }
 
     fn user(&self, tenant: &str, region: usize) -> User {
-        let issuer = DevIssuer::load(&self.deployment.dir().join("keys")).unwrap();
-        let (tenant, ann) = (tenant.parse().unwrap(), "ann".parse().unwrap());
-        let (roles, now_ms) = (["compliance".to_owned()], tasks::clock::unix_ms());
-        let token = issuer.issue_with_roles(&tenant, &ann, None, &roles, 3_600, now_ms);
+        let token = self.deployment.token(tenant, "ann", &["compliance"]);
         let edge = self.deployment.nodes_of(region).find(|it| it.role == NodeRole::Edge).unwrap();
         User::with_token(edge.url(), token)
     }

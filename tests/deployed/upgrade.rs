@@ -112,10 +112,7 @@ async fn a_rolling_upgrade_from_the_release_and_its_rollback_lose_nothing() {
     create_schema_concurrently_after_a_crash(&deployment).await;
     deploy(&deployment, &release).await;
     let load = Load::start(&deployment, Pace::default()).await;
-    let issuer = auth::DevIssuer::load(&deployment.dir().join("keys")).unwrap();
-    let (tenant, user) = (wire::TenantId::new("demo").unwrap(), wire::UserId::new("ann").unwrap());
-    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() * 1_000;
-    let token = issuer.issue(&tenant, &user, None, 3_600, now_ms);
+    let token = deployment.token("demo", "ann", &[]);
     let mut diary = Diary::create(&deployment.edges_from(1)[0], token).await;
 
     let expected = if has_pending_migration(&deployment) { "store" } else { "" };

@@ -6,21 +6,17 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, Node, REGIONS};
 use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, eventually_within};
 use serde_json::json;
-use wire::{ConversationId, TenantId, UserId};
+use wire::ConversationId;
 
 /// A new consumer first has to read everything that earlier tests have written.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn tenant_admin(deployment: &Deployment) -> User {
-    let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
-    let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ada").unwrap());
-    let (roles, now_ms) = (["tenant_admin".to_owned()], tasks::clock::unix_ms());
-    let token = issuer.issue_with_roles(&tenant, &user, None, &roles, 3_600, now_ms);
+    let token = deployment.token("demo", "ada", &["tenant_admin"]);
     User::with_token(deployment.edges_from(1).remove(0), token).retrying(Retry::RateLimited)
 }
 

@@ -119,9 +119,7 @@ fn mesh_with_accounts(tenants: usize) -> Mesh {
 
 fn mesh_with_accounts_and(tenants: usize, args: &[&str]) -> Mesh {
     let world = small_world().replacen("[[tenant]]\n", "[[tenant]]\naccounts = true\n", tenants);
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("world.toml"), world).unwrap();
-    Mesh::up_on_with(dir, args)
+    Mesh::in_world_with(&world, args)
 }
 
 fn operator_code(mesh: &Mesh, args: &[&str]) -> String {

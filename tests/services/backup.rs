@@ -8,7 +8,6 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use auth::DevIssuer;
 use hearth_stories::deployment::{Deployment, REGIONS};
 use hearth_stories::erasure::{group, send};
 use hearth_stories::media::servers::Server;
@@ -211,9 +210,7 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
         command.envs([("AWS_ACCESS_KEY_ID", "story"), ("AWS_SECRET_ACCESS_KEY", "story-secret")]);
         command
     };
-    let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
-    let (tenant, ann) = ("demo".parse().unwrap(), "ann".parse().unwrap());
-    let token = issuer.issue_with_roles(&tenant, &ann, None, &[], 3_600, tasks::clock::unix_ms());
+    let token = deployment.token("demo", "ann", &[]);
     let user = User::with_token(deployment.edges_from(2).remove(0), token);
     let content = Content::new(user, &["multi-region", "region"], noise(6 << 20)).await;
     for _ in 0..300 {

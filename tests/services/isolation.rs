@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use hearth_stories::media::announcement;
 use hearth_stories::mesh::Mesh;
-use hearth_stories::silent_server::SilentServer;
+use hearth_stories::stub::Stub;
 use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use image::{DynamicImage, ImageFormat};
@@ -31,13 +31,14 @@ async fn subscribe(user: &User, url: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn subscription_tests_that_hang_affect_nobody_else() {
     const CALLS_PER_USER: usize = 64;
-    let (mesh, server) = (Mesh::with_services(""), SilentServer::start().await);
+    let (mesh, server) = (Mesh::with_services(""), Stub::silent().await);
+    let url = server.url("/");
     let honest = TENANTS.map(|tenant| User::new(&mesh, EU, tenant, "ann"));
     let attackers: Vec<_> =
         (0..8).map(|n| Arc::new(User::new(&mesh, EU, TENANTS[n % 2], &format!("m{n}")))).collect();
     let (own_tests, paths) = tokio::join!(
         join_all(honest.iter().map(|user| subscribe(user, "http://127.0.0.1:1/"))),
-        join_all(attackers.iter().map(|user| subscribe(user, &server.url))),
+        join_all(attackers.iter().map(|user| subscribe(user, &url))),
     );
     let mut calls = JoinSet::new();
     for (user, path) in attackers.iter().zip(&paths) {

@@ -10,6 +10,7 @@ use std::fs;
 use std::path::Path;
 
 use hearth_stories::eventually;
+use hearth_stories::files::dir_contains;
 use hearth_stories::http::HttpResponse;
 use hearth_stories::media::{connect, put, slice};
 use hearth_stories::user::User;
@@ -35,15 +36,6 @@ fn photo() -> Vec<u8> {
 
 fn contains(bytes: &[u8], needle: &[u8]) -> bool {
     bytes.windows(needle.len()).any(|window| window == needle)
-}
-
-/// Returns whether any file under `path` contains `needle`. Uses `grep`, which is fast even in a
-/// debug build.
-fn dir_contains(path: &Path, needle: &[u8]) -> bool {
-    assert!(fs::exists(path).unwrap());
-    let mut grep = std::process::Command::new("grep");
-    grep.args(["-rqsF", str::from_utf8(needle).unwrap()]).arg(path).env("LC_ALL", "C");
-    grep.status().unwrap().success()
 }
 
 async fn until_erased(path: &Path, needle: &[u8]) {

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use hearth_stories::e2ee::Offline;
+use hearth_stories::files::copy_contents;
 use hearth_stories::mesh::{Mesh, hearth};
+use hearth_stories::process::run_ok;
 use hearth_stories::user::User;
 use hearth_stories::{erasure, eventually, http};
 use serde::{Deserialize, Serialize};
@@ -45,15 +47,6 @@ fn admin(mesh: &Mesh, tenant: &str) -> User {
     User::with_roles(mesh, tenant, erasure::ADMIN, &["tenant_admin", "compliance"])
 }
 
-fn run(command: &mut Command) {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{command:?}: {output:?}");
-}
-
-fn copy(from: &Path, to: &Path) {
-    run(Command::new("cp").arg("-a").arg(from.join(".")).arg(to));
-}
-
 fn archives() -> Vec<PathBuf> {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
@@ -64,7 +57,7 @@ fn archives() -> Vec<PathBuf> {
 
 fn unpack(archive: &Path) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    run(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir.path()));
+    run_ok(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir.path()));
     dir
 }
 
@@ -106,7 +99,7 @@ async fn verify(mesh: &Mesh, unpacked: &Path) {
     assert_eq!(posted.body["seq"], expected.messages + 2, "{posted:?}");
 
     let device = Offline::new(mesh, content::DEVICE_OWNER);
-    copy(&unpacked.join("device"), device.dir());
+    copy_contents(&unpacked.join("device"), device.dir());
     let (device, id) = (device.connect().await, expected.mls_group.parse().unwrap());
     device.send(id, "new").await;
     assert_eq!(device.read(id).await, [content::SECRET, "new"]);
@@ -123,7 +116,7 @@ async fn verify(mesh: &Mesh, unpacked: &Path) {
 // Each test has its own witnesses, because it would otherwise find that another copy has run since.
 async fn open_data_directory(archive: &Path) {
     let (unpacked, data) = (unpack(archive), tempfile::tempdir().unwrap());
-    copy(&unpacked.path().join("data"), data.path());
+    copy_contents(&unpacked.path().join("data"), data.path());
     let mesh = Mesh::up_with_witnesses(data, &unpacked.path().join("witnesses"));
     verify(&mesh, unpacked.path()).await;
 }
@@ -133,7 +126,7 @@ async fn restore_backup(archive: &Path) {
     let (backups, witnesses) = (unpacked.path().join("backups"), unpacked.path().join("witnesses"));
     let mut restore = Command::new(hearth());
     restore.args(["backup", "restore", "--from"]).arg(backups).arg("--data").arg(data.path());
-    run(restore.env("HEARTH_WITNESS_DIR", &witnesses));
+    run_ok(restore.env("HEARTH_WITNESS_DIR", &witnesses));
     verify(&Mesh::up_with_witnesses(data, &witnesses), unpacked.path()).await;
 }
 
@@ -159,7 +152,7 @@ async fn the_archive_for_the_next_release_can_be_created() {
     Box::pin(content::write(dir.path())).await;
     let mut tar = Command::new("tar");
     tar.args(["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-czf"]);
-    run(tar.arg(archive.path()).arg("-C").arg(dir.path()).arg("."));
+    run_ok(tar.arg(archive.path()).arg("-C").arg(dir.path()).arg("."));
     Box::pin(open_data_directory(archive.path())).await;
     Box::pin(restore_backup(archive.path())).await;
     if let Some(path) = std::env::var_os("HEARTH_RELEASE_ARCHIVE") {

@@ -4,8 +4,9 @@ mod conformance;
 mod user;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use hearth_stories::files;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::opensearch::OpenSearch;
 use hearth_stories::user::search::snippets;
@@ -16,14 +17,8 @@ use self::user::{seq_of, sign_in};
 
 const EU: &str = "eu-west";
 
-/// Lists the files under `dir`, tolerating concurrent changes.
-fn files(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
-    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
-}
-
 fn index_files(mesh: &Mesh, region: &str) -> Vec<PathBuf> {
-    files(&mesh.dir().join(region).join("services/search"))
+    files::list(&mesh.dir().join(region).join("services/search"))
 }
 
 /// Returns whether an embedded index contains `word`. The term dictionary stores a word's bytes
@@ -167,10 +162,8 @@ async fn a_pinned_tenant_is_indexed_in_its_zone_alone(mesh: &Mesh) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_with_the_same_id_in_another_tenant_finds_nothing_in_a_shared_index() {
-    let world = tempfile::NamedTempFile::new().unwrap();
     let rival = "\n[[tenant]]\nname = 'rival'\nzone = 'global'\ndurability = 'region'\n";
-    fs::write(world.path(), hearth_stories::mesh::load_world("three-regions") + rival).unwrap();
-    let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
+    let mesh = Mesh::in_world(&(hearth_stories::mesh::load_world("three-regions") + rival));
     let [ann, rival] = ["demo", "rival"].map(|tenant| sign_in(&mesh, EU, tenant, "ann"));
     let group = ann.group(&[]).await;
     rival.send_spaced(&rival.group(&[]).await, "plan b").await;

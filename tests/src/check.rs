@@ -9,21 +9,16 @@
 //! | `status N` | that status |
 //! | any other | an approval |
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::{Bytes, Incoming};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{HeaderMap, Request, Response};
-use hyper_util::rt::TokioIo;
-use net::Net as _;
+use hyper::HeaderMap;
+use hyper::body::Bytes;
 use parking_lot::Mutex;
 use serde_json::Value;
 use tempfile::NamedTempFile;
-use tokio::task::{JoinHandle, JoinSet};
+
+use crate::stub::{Request, Stub};
 
 /// The initial content of the secret file.
 pub const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -33,13 +28,12 @@ pub struct Checker {
     pub url: String,
     pub secret_file: NamedTempFile,
     state: Arc<Mutex<State>>,
-    server: JoinHandle<()>,
+    server: Stub,
 }
 
 #[derive(Default)]
 struct State {
     requests: Vec<Seen>,
-    connections: usize,
     forced: Option<&'static str>,
 }
 
@@ -53,13 +47,11 @@ pub struct Seen {
 
 impl Checker {
     pub async fn start() -> Self {
-        let listener = net::OsNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
-        let url = format!("http://{}/check", listener.local_addr().unwrap());
         let secret_file = NamedTempFile::new().unwrap();
         std::fs::write(&secret_file, format!("{SECRET}\n")).unwrap();
         let state = Arc::<Mutex<State>>::default();
-        let server = tokio::spawn(serve(listener, state.clone()));
-        Self { url, secret_file, state, server }
+        let server = Stub::http(state.clone(), respond).await;
+        Self { url: server.url("/check"), secret_file, state, server }
     }
 
     /// Returns the lines for a `[[tenant]]` section.
@@ -88,43 +80,24 @@ impl Checker {
 
     #[must_use]
     pub fn connections(&self) -> usize {
-        self.state.lock().connections
+        self.server.accepted()
     }
 }
 
-impl Drop for Checker {
-    fn drop(&mut self) {
-        self.server.abort();
-    }
-}
-
-async fn serve(mut listener: net::Listener, state: Arc<Mutex<State>>) {
-    let mut connections = JoinSet::new();
-    while let Ok((stream, _)) = listener.accept().await {
-        state.lock().connections += 1;
-        let state = state.clone();
-        let service = service_fn(move |request| respond(state.clone(), request));
-        connections.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
-    }
-}
-
-async fn respond(
-    state: Arc<Mutex<State>>,
-    request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
-    let (head, body) = request.into_parts();
-    let raw = body.collect().await.unwrap_or_default().to_bytes();
+async fn respond(state: Arc<Mutex<State>>, request: Request) -> (u16, String) {
+    let (head, raw) = request.into_parts();
     let json: Value = serde_json::from_slice(&raw).unwrap_or_default();
     let text = state.lock().forced.or(json["payload"]["body"].as_str()).unwrap_or("").to_owned();
     state.lock().requests.push(Seen { headers: head.headers, raw, json });
-    let (mut status, mut verdict) = ("200", r#"{"allow":true}"#);
+    let mut status = 200;
+    let mut verdict = r#"{"allow":true}"#;
     match text.split_once(' ').unwrap_or((&text, "")) {
         ("refuse", _) => verdict = r#"{"allow":false,"reason":"no phone numbers"}"#,
         ("slow", _) => tokio::time::sleep(Duration::from_millis(300)).await,
         ("hang", _) => std::future::pending().await,
         ("garbage", _) => verdict = "ok",
-        ("status", code) => status = code,
+        ("status", code) => status = code.parse().unwrap(),
         _ => {}
     }
-    Ok(Response::builder().status(status).body(verdict.into()).unwrap())
+    (status, verdict.to_owned())
 }

@@ -376,6 +376,16 @@ impl Deployment {
         edges.into_iter().map(Node::url).collect()
     }
 
+    /// Issues an identity token for a user with `roles` in `tenant`.
+    #[must_use]
+    pub fn token(&self, tenant: &str, user: &str, roles: &[&str]) -> String {
+        let issuer = auth::DevIssuer::load(&self.dir().join("keys")).unwrap();
+        let tenant = tenant.parse().unwrap();
+        let user = user.parse().unwrap();
+        let roles: Vec<_> = roles.iter().map(ToString::to_string).collect();
+        issuer.issue_with_roles(&tenant, &user, None, &roles, 3_600, tasks::clock::unix_ms())
+    }
+
     /// Returns the cores that report that they are serving `shard`.
     pub async fn owners(&self, shard: &str) -> Vec<&Node> {
         let mut owners = Vec::new();

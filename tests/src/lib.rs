@@ -15,7 +15,8 @@
 //! - [`media`] is a raw client for the media routes.
 //! - [`check`] is an application's endpoint for send checks and webhooks.
 //! - [`push`] runs push receivers and collects their notifications.
-//! - [`silent_server`] accepts connections and never responds.
+//! - [`stub`] takes the place of an external service, and [`proxy`] sits in front of an edge.
+//! - [`process`] runs other programs, and [`files`] copies and searches directories.
 //! - [`soak`] injects random faults into a deployment under load.
 //!
 //! A *story* is an end-to-end test that drives the `hearth` binary.
@@ -36,6 +37,7 @@ pub mod doctor;
 pub mod e2ee;
 pub mod erasure;
 pub mod events;
+pub mod files;
 pub mod http;
 pub mod load;
 pub mod markers;
@@ -43,11 +45,13 @@ pub mod media;
 pub mod mesh;
 pub mod mqtt;
 pub mod opensearch;
+pub mod process;
+pub mod proxy;
 pub mod push;
 pub mod replay;
-pub mod silent_server;
 pub mod soak;
 pub mod socket;
+pub mod stub;
 pub mod terminal;
 pub mod user;
 

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::HANG_TIMEOUT;
+use crate::files::dir_contains;
+use crate::process::{Process, run_ok};
 
 /// Returns the path of the `hearth` binary: `HEARTH_BIN` if set, and otherwise a build with the
 /// same profile as the tests.
@@ -107,7 +109,7 @@ pub async fn assert_fails(command: Command, reason: &str) {
 
 /// A local mesh with its own data directory. It is killed when dropped.
 pub struct Mesh {
-    process: Option<Child>,
+    process: Option<Process>,
     dir: TempDir,
     args: Vec<String>,
     /// Temporary configuration files for this mesh.
@@ -130,9 +132,30 @@ impl Mesh {
     /// Starts a mesh with `world` as the content of its world file.
     #[must_use]
     pub fn in_world(world: &str) -> Self {
+        Self::in_world_with(world, &[])
+    }
+
+    /// Like [`Mesh::in_world`], with additional arguments for `hearth up`.
+    #[must_use]
+    pub fn in_world_with(world: &str, args: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("world.toml"), world).expect("a world");
-        Self::up_on(dir)
+        Self::up_on_with(dir, args)
+    }
+
+    /// Starts a mesh with configuration files outside its data directory. Each is given as its
+    /// option, such as `--world`, and its content.
+    #[must_use]
+    pub fn with_files(files: &[(&str, &str)], args: &[&str]) -> Self {
+        let mut mesh = Self::stopped(tempfile::tempdir().expect("a directory"), Vec::new(), None);
+        for (option, content) in files {
+            let file = tempfile::NamedTempFile::new().expect("a file");
+            std::fs::write(&file, content).expect("the file is writable");
+            mesh.args.push(format!("{option}={}", file.path().display()));
+            mesh.files.push(file);
+        }
+        mesh.start_adding(args);
+        mesh
     }
 
     /// Starts a shipped world with very high rate limits, for tests that send as fast as possible.
@@ -144,24 +167,17 @@ impl Mesh {
     /// Like [`Mesh::for_load`], with additional arguments for `hearth up`.
     #[must_use]
     pub fn for_load_with(world: &str, args: &[&str]) -> Self {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), load_world(world)).expect("a world");
-        let world = ["--world", file.path().to_str().expect("UTF-8")];
-        let mut mesh = Self::up_with(&[&world[..], args].concat());
-        mesh.files.push(file);
-        mesh
+        Self::with_files(&[("--world", &load_world(world))], args)
     }
 
     /// Like [`Mesh::for_load`] for three regions, with `services` as the content of
     /// `services.toml`.
     #[must_use]
     pub fn with_services(services: &str) -> Self {
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(file.path(), services).expect("failed to write services.toml");
-        let args = ["--services", file.path().to_str().expect("UTF-8")];
-        let mut mesh = Self::for_load_with("three-regions", &args);
-        mesh.files.push(file);
-        mesh
+        Self::with_files(
+            &[("--world", &load_world("three-regions")), ("--services", services)],
+            &[],
+        )
     }
 
     /// Starts a mesh with additional arguments for `hearth up`.
@@ -258,7 +274,7 @@ impl Mesh {
             .read_line(&mut line)
             .expect("failed to read the ready line");
         self.ready = serde_json::from_str(&line).unwrap_or_else(|_| panic!("not ready: {line:?}"));
-        self.process = Some(process);
+        self.process = Some(Process::new(process));
     }
 
     /// Like [`Mesh::start`], with additional arguments for this and all later starts.
@@ -290,17 +306,12 @@ impl Mesh {
 
     /// Kills the mesh with SIGKILL, without notifying clients.
     pub fn kill_9(&mut self) {
-        let mut process = self.process.take().expect("the mesh is running");
-        process.kill().expect("failed to kill the process");
-        process.wait().expect("failed to wait for the process");
+        drop(self.process.take().expect("the mesh is running"));
     }
 
     /// Sends SIGTERM and waits for a graceful shutdown.
     pub fn stop(&mut self) {
-        let mut process = self.process.take().expect("the mesh is running");
-        let sent = Command::new("kill").arg(process.id().to_string()).status().expect("kill runs");
-        assert!(sent.success());
-        let status = process.wait().expect("failed to wait for the process");
+        let status = self.process.take().expect("the mesh is running").stop();
         assert!(status.success(), "hearth up exited with {status}");
     }
 
@@ -330,11 +341,7 @@ impl Mesh {
     /// Returns the regions whose directories have a file that contains `text`.
     #[must_use]
     pub fn regions_containing(&self, text: &str) -> Vec<String> {
-        let contains = |region: &String| {
-            let mut grep = Command::new("grep");
-            grep.args(["-rqF", "--", text]).arg(self.dir().join(region));
-            grep.status().expect("grep runs").success()
-        };
+        let contains = |region: &String| dir_contains(&self.dir().join(region), text.as_bytes());
         self.regions().into_iter().filter(contains).collect()
     }
 
@@ -403,10 +410,14 @@ impl Mesh {
 
     /// Runs a command that must succeed, and returns its stdout. Blocks until it exits.
     pub fn run_ok(&self, args: &[&str]) -> String {
-        let output = self.run(args);
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "hearth {args:?}: {}: {stderr}", output.status);
-        String::from_utf8(output.stdout).expect("UTF-8")
+        run_ok(&mut self.command(args))
+    }
+
+    /// Returns the lines of `hearth region status --json`.
+    #[must_use]
+    pub fn statuses(&self) -> Vec<Value> {
+        let output = self.run_ok(&["region", "status", "--json"]);
+        output.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
     }
 
     /// Runs `hearth admin purge`, which must succeed, and returns its report.
@@ -433,14 +444,5 @@ impl Mesh {
         let mut args = vec!["token", "--user", user, "--tenant", tenant];
         args.extend(roles.iter().flat_map(|role| ["--role", *role]));
         self.run_ok(&args).trim().to_owned()
-    }
-}
-
-impl Drop for Mesh {
-    fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
     }
 }

@@ -2,18 +2,19 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use tempfile::TempDir;
 use test_cluster::{Reaper, maven};
 
+use crate::process::Process;
 use crate::{HANG_TIMEOUT, eventually_within};
 
 /// An OpenSearch process that is killed when dropped.
 pub struct OpenSearch {
     pub url: String,
-    process: Child,
-    reaper: Reaper,
+    process: Process,
     home: TempDir,
 }
 
@@ -39,8 +40,8 @@ impl OpenSearch {
             .stderr(output)
             .spawn()
             .unwrap();
-        let mut server = Self { url: String::new(), process, reaper: Reaper::start(), home };
-        server.reaper.add_process(server.process.id());
+        let process = Process::reaped(process, Arc::new(Reaper::start()));
+        let mut server = Self { url: String::new(), process, home };
         let listens = || std::future::ready(server.address());
         let address = eventually_within(HANG_TIMEOUT * 4, "OpenSearch", listens).await;
         server.url = format!("http://{}", address.trim());
@@ -57,13 +58,5 @@ impl OpenSearch {
         let read = |file| fs::read_to_string(self.home.path().join(file)).ok();
         assert_eq!(self.process.try_wait().unwrap(), None, "{}", read("output").unwrap());
         read("logs/http.ports")
-    }
-}
-
-impl Drop for OpenSearch {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-        self.reaper.remove_process(self.process.id());
     }
 }

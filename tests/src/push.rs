@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use crate::process::run_ok;
 use crate::{HANG_TIMEOUT, eventually_within, http};
 
 /// A Web Push service, an FCM server and a mail server. Firefox and an APNs server can be started
@@ -201,10 +202,4 @@ fn fetch(manifest: &str, install: &str) -> PathBuf {
         fs::write(dir.join("installed"), expected).unwrap();
     }
     dir
-}
-
-fn run_ok(command: &mut Command) {
-    let output = command.output().unwrap();
-    let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{command:?}: {text}");
 }

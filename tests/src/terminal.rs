@@ -1,17 +1,18 @@
 //! Runs a program in a pseudo-terminal, using `script` from util-linux.
 
 use std::io::{Read as _, Write as _};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
 
 use crate::eventually;
+use crate::process::Process;
 
 /// A terminal, and the shell command that runs in it.
 pub struct Terminal {
-    script: Child,
+    script: Process,
     keyboard: ChildStdin,
     output: Arc<Mutex<Vec<u8>>>,
     /// An interactive `hearth chat` keeps its keys here.
@@ -46,7 +47,7 @@ impl Terminal {
             }
         });
         let keyboard = script.stdin.take().expect("the stream is piped");
-        Some(Self { script, keyboard, output, _data_home: data_home })
+        Some(Self { script: Process::new(script), keyboard, output, _data_home: data_home })
     }
 
     /// Returns all output so far, including control sequences.
@@ -78,12 +79,5 @@ impl Terminal {
     pub fn close(mut self) {
         self.script.kill().expect("failed to kill the process");
         self.script.wait().expect("failed to wait for the process");
-    }
-}
-
-impl Drop for Terminal {
-    fn drop(&mut self) {
-        let _ = self.script.kill();
-        let _ = self.script.wait();
     }
 }

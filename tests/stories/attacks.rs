@@ -17,8 +17,6 @@ mod services;
 mod unauthenticated;
 mod users;
 
-use std::fs;
-
 use hearth_stories::mesh::Mesh;
 use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
@@ -45,12 +43,10 @@ fn start_target() -> (Mesh, String) {
 
 /// Like [`start_target`], with these lines in the tenant's section of the world.
 fn start_target_with(settings: &str) -> (Mesh, String) {
-    let (dir, limits) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
     let world = include_str!("../../topology/worlds/one-region.toml");
     let world = world.replacen("[[tenant]]\n", &format!("[[tenant]]\n{settings}"), 1);
-    fs::write(dir.path().join("world.toml"), world).unwrap();
-    fs::write(&limits, "[edge]\nlimit_loopback = true\n").unwrap();
-    let mesh = Mesh::up_on_with(dir, &["--limits", limits.path().to_str().unwrap()]);
+    let limits = "[edge]\nlimit_loopback = true\n";
+    let mesh = Mesh::with_files(&[("--world", &world), ("--limits", limits)], &[]);
     let edge = mesh.edge(&mesh.regions()[0]);
     (mesh, edge)
 }

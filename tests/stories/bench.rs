@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use hearth_stories::eventually;
 use hearth_stories::mesh::{Mesh, hearth};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use hearth_stories::process::{Signal, signal};
 use serde_json::{Value, json};
 
 fn result(stdout: &[u8]) -> Value {
@@ -50,10 +49,6 @@ fn run_until_step(mut command: Command, step: &str) -> Child {
         "the benchmark never reached {step}"
     );
     run
-}
-
-fn signal(pid: u32, signal: Signal) {
-    kill(Pid::from_raw(pid.try_into().unwrap()), signal).unwrap();
 }
 
 /// Builds a benchmark command that has no running mesh to use, with its temporary files in `dir`.

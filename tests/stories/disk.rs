@@ -8,17 +8,13 @@ use std::process::Command;
 use hearth_stories::disk::SmallDisk;
 use hearth_stories::media;
 use hearth_stories::mesh::{Mesh, small_world};
+use hearth_stories::process::try_run;
 use hearth_stories::socket::Socket;
 use hearth_stories::user::User;
 use hearth_stories::{erasure, eventually, http};
-use serde_json::{Value, json};
+use serde_json::json;
 
 const MIB: usize = 1024 * 1024;
-
-fn statuses(mesh: &Mesh) -> Vec<Value> {
-    let output = mesh.run_ok(&["region", "status", "--json"]);
-    output.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
 
 fn is_private(dir: &Path) -> bool {
     use std::os::unix::fs::PermissionsExt as _;
@@ -93,7 +89,7 @@ async fn a_full_disk_rejects_writes_immediately_and_is_reported_until_space_is_f
     let ready = http::request("GET", &admin, "/readyz", None, "").await.unwrap();
     assert_eq!(ready.status, 503);
     assert!(ready.body.to_string().contains("store: the disk of the replica"), "{}", ready.body);
-    for status in statuses(&mesh) {
+    for status in mesh.statuses() {
         assert_eq!(status["store"]["state"], "full", "{status}");
     }
     assert!(mesh.run_ok(&["region", "status"]).contains("store: the disk of the replica"));
@@ -171,7 +167,7 @@ async fn fast_writers_cannot_overrun_the_reserve_and_history_stays_readable() {
         assert!(sent > 0);
         // The refusal of a retry does not mean that the first attempt failed.
         assert!(http::history(&base, &group, &token).await.len() >= sent);
-        for status in statuses(&mesh) {
+        for status in mesh.statuses() {
             assert_ne!(status["store"]["state"], "failed", "{status}");
         }
         let free = disk.free_bytes() / MIB;
@@ -195,8 +191,8 @@ impl FaultyDisk {
         image.as_file().set_len(512 * MIB as u64).unwrap();
         fs::create_dir(mount_point).unwrap();
         let file = image.path().to_str().unwrap().to_owned();
-        let device = run("mkfs.ext4", &["-q", "-F", &file])
-            .and_then(|_| run("losetup", &["--find", "--show", &file]));
+        let device = try_run("mkfs.ext4", &["-q", "-F", &file])
+            .and_then(|_| try_run("losetup", &["--find", "--show", &file]));
         let Some(device) = device else {
             test_cluster::skip("disk error tests require root, a loop device and mkfs.ext4");
             return None;
@@ -209,7 +205,7 @@ impl FaultyDisk {
 
     fn try_mount(&self) -> bool {
         let mount_point = self.mount_point.to_str().unwrap();
-        run("mount", &["-t", "ext4", "-o", "errors=remount-ro", &self.device, mount_point])
+        try_run("mount", &["-t", "ext4", "-o", "errors=remount-ro", &self.device, mount_point])
             .is_some()
     }
 
@@ -223,7 +219,7 @@ impl FaultyDisk {
 
     /// Unmounts, checks and remounts the disk, as an operator would.
     async fn repair(&self) {
-        run("umount", &["--lazy", self.mount_point.to_str().unwrap()]).unwrap();
+        try_run("umount", &["--lazy", self.mount_point.to_str().unwrap()]).unwrap();
         eventually("e2fsck to succeed on the unused disk", || async {
             // Exit code 1 means that errors were corrected, and 8 that the device is still in use.
             let check = Command::new("e2fsck").args(["-f", "-y", &self.device]).output().unwrap();
@@ -241,16 +237,10 @@ impl FaultyDisk {
 
 impl Drop for FaultyDisk {
     fn drop(&mut self) {
-        run("umount", &["--lazy", self.mount_point.to_str().unwrap()]);
-        run("losetup", &["--detach", &self.device]);
+        try_run("umount", &["--lazy", self.mount_point.to_str().unwrap()]);
+        try_run("losetup", &["--detach", &self.device]);
         let _ = self.image.path();
     }
-}
-
-/// Runs a command, and returns its output if it succeeds.
-fn run(program: &str, args: &[&str]) -> Option<String> {
-    let output = Command::new(program).args(args).output().ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -321,7 +311,7 @@ async fn deleting_erasing_and_purging_use_the_reserve_of_a_full_disk() {
     bob.send(&group, "hello").await;
     disk.fill(10);
     eventually("a full disk", || async {
-        (statuses(&mesh)[0]["store"]["state"] == "full").then_some(())
+        (mesh.statuses()[0]["store"]["state"] == "full").then_some(())
     })
     .await;
     let message = json!({"conversation_id": group, "client_msg_id": "m", "body": "hello"});

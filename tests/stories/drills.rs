@@ -7,16 +7,11 @@ use hearth_stories::mesh::Mesh;
 use hearth_stories::{eventually, http};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::make_group;
 
 const REGIONS: [&str; 3] = ["eu-west", "us-east", "ap-south"];
-
-fn statuses(mesh: &Mesh) -> Vec<Value> {
-    let output = mesh.run_ok(&["region", "status", "--json"]);
-    output.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
-}
 
 /// Returns the number of UDP sockets that the mesh process has open.
 fn udp_sockets(mesh: &Mesh) -> usize {
@@ -33,7 +28,7 @@ fn udp_sockets(mesh: &Mesh) -> usize {
 /// retried, because the kernel's table can skip entries while other processes open sockets.
 async fn assert_only_running_nodes_have_sockets(mesh: &Mesh) {
     let running: usize =
-        statuses(mesh).iter().map(|it| it["nodes"].as_array().unwrap().len()).sum();
+        mesh.statuses().iter().map(|it| it["nodes"].as_array().unwrap().len()).sum();
     let is_expected = || async { (udp_sockets(mesh) == running + 1).then_some(()) };
     eventually("the sockets of killed nodes to be closed", is_expected).await;
 }
@@ -61,7 +56,7 @@ async fn a_region_that_executed_a_move_can_be_killed_and_restored() {
     send(&mesh, "ap-south", &token, &group, "after").await;
 
     mesh.run_ok(&["node", "kill", "ap-south/core/2"]);
-    assert_eq!(statuses(&mesh)[2]["killed_nodes"], json!(["r3/core/2"]));
+    assert_eq!(mesh.statuses()[2]["killed_nodes"], json!(["r3/core/2"]));
     assert!(mesh.run_ok(&["region", "status"]).contains("ap-south/core/2       killed"));
 }
 
@@ -90,7 +85,7 @@ fn repair(mesh: &Mesh) {
     for (n, region) in REGIONS.iter().enumerate() {
         mesh.run_ok(&["link", "heal", region, REGIONS[(n + 1) % REGIONS.len()]]);
     }
-    for (region, status) in REGIONS.iter().zip(statuses(mesh)) {
+    for (region, status) in REGIONS.iter().zip(mesh.statuses()) {
         if status["state"] != "up" {
             mesh.run_ok(&["region", "restore", region]);
             continue;

@@ -1,7 +1,6 @@
 //! One user or tenant cannot take a resource of an edge from the others. These tests count what is
 //! admitted; the `attacks` suite measures latency.
 
-use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,18 +17,12 @@ use crate::{group, text};
 /// Starts one region with the tenants `demo` and `other`. `tenant` holds limits of `other`, and
 /// `edge` those of the edge.
 fn start(tenant: &str, edge: &str) -> (Mesh, String) {
-    let file = |text: String| {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        file.write_all(text.as_bytes()).unwrap();
-        file
-    };
     let (_, world) =
         topology::world::SHIPPED.iter().find(|(name, _)| *name == "one-region").unwrap();
     let other = "[[tenant]]\nname = \"other\"\nzone = \"eu\"\ndurability = \"region\"";
-    let world = file(format!("{world}\n{other}\n{tenant}\n"));
-    let limits = file(format!("[edge]\nhttp_read_timeout_s = 600\n{edge}\n"));
-    let [world_path, limits_path] = [&world, &limits].map(|file| file.path().to_str().unwrap());
-    let mesh = Mesh::up_with(&["--world", world_path, "--limits", limits_path]);
+    let world = format!("{world}\n{other}\n{tenant}\n");
+    let limits = format!("[edge]\nhttp_read_timeout_s = 600\n{edge}\n");
+    let mesh = Mesh::with_files(&[("--world", &world), ("--limits", &limits)], &[]);
     let edge = mesh.edge("eu-west");
     (mesh, edge)
 }

@@ -134,11 +134,9 @@ async fn a_member_receives_events_from_being_added_until_being_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_can_require_that_members_have_connected_before() {
-    let world = tempfile::NamedTempFile::new().unwrap();
     let strict =
         load_world("one-region").replace("[[tenant]]\n", "[[tenant]]\nknown_members_only = true\n");
-    std::fs::write(world.path(), strict).unwrap();
-    let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
+    let mesh = Mesh::in_world(&strict);
     let edge = mesh.edge(&mesh.regions()[0]);
     let [ann, bob, cid] = ["ann", "bob", "cid"].map(|user| mesh.token(user));
     let create = async |members: &[&str]| {

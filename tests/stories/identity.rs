@@ -73,10 +73,8 @@ async fn only_a_configured_issuer_grants_roles_and_it_disables_the_development_l
     };
     let staff = "roles_claim = '/realm/roles'\nroles = ['moderator']\nclient_id = 'web'\n\
                  signup_url = 'https://staff.example/join'";
-    let world = tempfile::NamedTempFile::new().unwrap();
     let text = [load_world("one-region"), issuer("guest", ""), issuer("staff", staff)].concat();
-    std::fs::write(world.path(), text).unwrap();
-    let mut mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
+    let mut mesh = Mesh::with_files(&[("--world", &text)], &[]);
     let edge = mesh.edge(&mesh.regions()[0]);
 
     let token = |name: &str| {

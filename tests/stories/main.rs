@@ -68,6 +68,7 @@ mod traces;
 mod user;
 
 use hearth_stories::http;
+use hearth_stories::user::text;
 use serde_json::{Value, json};
 
 /// Creates a group with `members` at the edge `base`, and returns its id.
@@ -79,8 +80,4 @@ async fn make_group(base: &str, owner_token: &str, request: Value) -> String {
     let response = http::post(base, "/v1/groups", owner_token, request).await;
     assert_eq!(response.status, 201, "{}", response.body);
     text(&response.body["conversation_id"])
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
 }

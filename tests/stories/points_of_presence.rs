@@ -143,9 +143,7 @@ async fn sessions_stay_open_if_no_other_edge_reaches_a_core_either() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_message_crosses_once_for_each_edge_and_reads_use_a_replica() {
     const MESSAGES: u64 = 3;
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("world.toml"), world_with_two_cities()).unwrap();
-    let mesh = Mesh::up_on_with(dir, &["--wan", "--no-services"]);
+    let mesh = Mesh::in_world_with(&world_with_two_cities(), &["--wan", "--no-services"]);
     let ann = User::new(&mesh, "ap-south", "demo", "ann");
     let edges = mesh.ready["regions"][3]["edges"].as_array().unwrap().iter().cycle().take(4);
     let readers: Vec<_> =

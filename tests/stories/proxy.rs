@@ -1,10 +1,11 @@
 //! Tests of event delivery through a reverse proxy.
 
 use std::io::Write as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use hearth_stories::events::Events;
 use hearth_stories::mesh::Mesh;
+use hearth_stories::process::Process;
 use hearth_stories::{eventually, http};
 use net::Net as _;
 use serde_json::json;
@@ -15,18 +16,11 @@ use crate::group;
 /// nginx in front of an edge, on three ports. One buffers responses unless `X-Accel-Buffering`
 /// disables it, one never buffers, and one always buffers.
 struct Nginx {
-    process: Child,
+    _process: Process,
     _dir: TempDir,
     honors_header: String,
     never_buffers: String,
     always_buffers: String,
-}
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 impl Nginx {
@@ -72,7 +66,13 @@ impl Nginx {
             http::request("GET", &honors_header, "/v1/limits", None, "").await.ok().map(|_| ())
         })
         .await;
-        Some(Self { process, _dir: dir, honors_header, never_buffers, always_buffers })
+        Some(Self {
+            _process: Process::new(process),
+            _dir: dir,
+            honors_header,
+            never_buffers,
+            always_buffers,
+        })
     }
 }
 

@@ -3,9 +3,10 @@
 use std::fs;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use conversation::projection::Kind;
+use hearth_stories::files::replace;
 use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
 use hearth_stories::user::User;
 use hearth_stories::{erasure, eventually, http, markers};
@@ -32,11 +33,6 @@ async fn history(user: &User, conversation: &str) -> Vec<Value> {
     http::history(&user.edge, conversation, &user.token).await
 }
 
-fn copy(from: &Path, to: &Path) {
-    _ = fs::remove_dir_all(to);
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-}
-
 fn accept_loss_without_services_and_kill(mesh: &Mesh) {
     let mut up = mesh.command(&["up", "--json", "--no-services", "--accept-loss", EU]);
     let mut process = up.stdout(Stdio::piped()).spawn().unwrap();
@@ -59,13 +55,13 @@ async fn a_region_that_has_forgotten_never_issues_a_position_twice() {
     mesh.run_ok(&["backup", "create", "--to", &url]);
     mesh.kill_9();
     let (region, older) = (mesh.dir().join(EU), tempfile::tempdir().unwrap());
-    copy(&region, older.path());
+    replace(&region, older.path());
     mesh.start();
     let forgotten = send(&pinned, &sole, "forgotten").await;
     send(&global, &shared, "replicated").await;
     mesh.kill_9();
 
-    copy(older.path(), &region);
+    replace(older.path(), &region);
     assert_fails(mesh.command(&["up"]), "is an older copy").await;
     mesh.start_adding(&["--accept-loss", EU]);
     let again = send(&pinned, &sole, "again").await;
@@ -83,7 +79,7 @@ async fn a_region_that_has_forgotten_never_issues_a_position_twice() {
     assert_eq!((seq, wire::Era::of(wire::Epoch(epoch)).0), (2, 0));
 
     mesh.kill_9();
-    copy(mesh.dir(), older.path());
+    replace(mesh.dir(), older.path());
     fs::remove_dir_all(mesh.dir()).unwrap();
     mesh.run_ok(&["backup", "restore", "--from", &url]);
     mesh.start();
@@ -91,7 +87,7 @@ async fn a_region_that_has_forgotten_never_issues_a_position_twice() {
 
     let (_, restored) = send(&global, &shared, "restored").await;
     mesh.kill_9();
-    copy(older.path(), mesh.dir());
+    replace(older.path(), mesh.dir());
     mesh.start();
     assert!(send(&global, &shared, "put back").await.1 > restored);
 }
@@ -146,11 +142,11 @@ async fn an_older_copy_of_the_only_region_is_refused() {
     let mut mesh = Mesh::up_with(&["--world", "one-region"]);
     mesh.kill_9();
     let (region, older) = (mesh.dir().join(EU), tempfile::tempdir().unwrap());
-    copy(&region, older.path());
+    replace(&region, older.path());
     mesh.start();
     User::new(&mesh, EU, "demo", "ann").group(&[]).await;
     mesh.kill_9();
-    copy(older.path(), &region);
+    replace(older.path(), &region);
     assert_fails(mesh.command(&["up"]), "is an older copy").await;
 }
 
@@ -186,20 +182,20 @@ async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
     let next_era = async || wire::Era::of(wire::Epoch(send(&admin, &group, "hello").await.1)).0;
     let [older, latest] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     mesh.kill_9();
-    copy(mesh.dir(), older.path());
-    copy(older.path(), mesh.dir());
+    replace(mesh.dir(), older.path());
+    replace(older.path(), mesh.dir());
     mesh.start();
     assert_eq!(next_era().await, 0, "a current copy is no rollback");
     let request = erasure::request(&admin, json!({"user_id": "ann"})).await;
     erasure::until_state(&admin, &request, "hidden").await;
     mesh.kill_9();
-    copy(mesh.dir(), latest.path());
+    replace(mesh.dir(), latest.path());
 
     for region in mesh.regions() {
-        copy(&older.path().join(&region), &mesh.dir().join(&region));
+        replace(&older.path().join(&region), &mesh.dir().join(&region));
     }
     assert_fails(mesh.command(&["up"]), "would undo erasures").await;
-    copy(older.path(), mesh.dir());
+    replace(older.path(), mesh.dir());
     for dir in [mesh.dir(), older.path()] {
         let up = mesh.command(&["up", "--data", dir.to_str().unwrap()]);
         assert_fails(up, "would undo erasures").await;
@@ -209,7 +205,7 @@ async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
         assert_fails(create, "(erasures: 1, legal holds: 0;").await;
     }
     for ledger in mesh.regions().iter().map(|region| format!("{region}/ledger")) {
-        copy(&latest.path().join(&ledger), &mesh.dir().join(&ledger));
+        replace(&latest.path().join(&ledger), &mesh.dir().join(&ledger));
     }
     mesh.start();
     assert_eq!(ann.code("GET", "/v1/inbox", Value::Null).await, "erased");
@@ -218,7 +214,7 @@ async fn an_older_data_directory_neither_reuses_epochs_nor_undoes_erasures() {
     let officer = User::with_roles(&mesh, "demo", "olga", &["compliance"]);
     officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["keeper"]})).await;
     mesh.kill_9();
-    copy(older.path(), mesh.dir());
+    replace(older.path(), mesh.dir());
     assert_fails(mesh.command(&["up"]), "would undo legal holds").await;
     mesh.start_adding(&[
         "--accept-loss=eu-west",
@@ -244,12 +240,12 @@ async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellat
     let path = format!("/v1/erasures/{}", request["erasure_id"].as_str().unwrap());
     mesh.kill_9();
     fs::write(mesh.dir().join("world.toml"), world(3_600)).unwrap();
-    copy(mesh.dir(), older.path());
+    replace(mesh.dir(), older.path());
     mesh.start();
     admin.delete(&path).await;
     mesh.kill_9();
 
-    copy(older.path(), mesh.dir());
+    replace(older.path(), mesh.dir());
     // The start that detects the rollback ends before the compliance service has run.
     accept_loss_without_services_and_kill(&mesh);
     mesh.start();
@@ -265,8 +261,8 @@ async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellat
     admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 500})).await;
     mesh.kill_9();
     let (region, older) = (mesh.dir().join(EU), older.path().join(EU));
-    copy(&region.join("ledger"), &older.join("ledger"));
-    copy(&older, &region);
+    replace(&region.join("ledger"), &older.join("ledger"));
+    replace(&older, &region);
     mesh.start_adding(&["--accept-loss", EU]);
     assert_eq!(admin.get(&path).await["state"], "cancelled");
     assert_eq!(admin.get("/v1/retention").await["keep_s"], 500);
@@ -295,7 +291,7 @@ async fn a_rollback_repeats_later_deletions_bans_and_revocations_or_is_refused()
     admin.change_members(&group, json!({"add": ["back"]})).await;
     let [older, kept, partial] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     mesh.kill_9();
-    copy(mesh.dir(), older.path());
+    replace(mesh.dir(), older.path());
     mesh.start();
     mesh.run_ok(&["region", "kill", "us-east"]);
     admin.unsend(&group, secret).await;
@@ -306,14 +302,14 @@ async fn a_rollback_repeats_later_deletions_bans_and_revocations_or_is_refused()
     mesh.run_ok(&["region", "restore", "us-east"]);
     admin.delete(&format!("/v1/bots/{}", bot["user_id"].as_str().unwrap())).await;
     mesh.stop();
-    copy(&ledger, kept.path());
-    copy(&mesh.dir().join("us-east/ledger"), partial.path());
+    replace(&ledger, kept.path());
+    replace(&mesh.dir().join("us-east/ledger"), partial.path());
 
-    copy(older.path(), mesh.dir());
+    replace(older.path(), mesh.dir());
     assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
-    copy(partial.path(), &ledger);
+    replace(partial.path(), &ledger);
     assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
-    copy(kept.path(), &ledger);
+    replace(kept.path(), &ledger);
     mesh.start();
     let messages = history(&back, &group).await;
     assert_eq!(messages[0]["deleted"], true, "{messages:?}");
@@ -339,13 +335,13 @@ async fn the_backups_reveal_the_rollback_of_a_whole_machine() {
     let back_up = ["backup", "create", "--to", backups.path().to_str().unwrap()];
     let roll_back = |mesh: &mut Mesh| {
         mesh.kill_9();
-        copy(data.path(), mesh.dir());
-        copy(witness.path(), &external_witness(mesh));
+        replace(data.path(), mesh.dir());
+        replace(witness.path(), &external_witness(mesh));
     };
     mesh.run_ok(&back_up);
     mesh.kill_9();
-    copy(mesh.dir(), data.path());
-    copy(&external_witness(&mesh), witness.path());
+    replace(mesh.dir(), data.path());
+    replace(&external_witness(&mesh), witness.path());
     mesh.start();
     ann.unsend(&group, secret).await;
     let zone = backups.path().join(mesh.ready["tenants"][0]["zone"].as_str().unwrap());
@@ -403,16 +399,16 @@ async fn a_new_owner_without_an_intact_backup_is_compared_from_its_takeover() {
     let latest = fs::read_to_string(zone.join("latest")).unwrap();
     fs::write(zone.join("backups").join(latest).join("manifest"), "damaged").unwrap();
     mesh.kill_9();
-    copy(mesh.dir(), data.path());
-    copy(&external_witness(&mesh), witness.path());
+    replace(mesh.dir(), data.path());
+    replace(&external_witness(&mesh), witness.path());
     // The edit of the earlier owner is no sign of a rollback.
     mesh.start();
     User::new(&mesh, EU, "demo", "keeper").unsend(&group, secret).await;
     until_recorded(&zone.join("ledger"), "\"delete\"").await;
 
     mesh.kill_9();
-    copy(data.path(), mesh.dir());
-    copy(witness.path(), &external_witness(&mesh));
+    replace(data.path(), mesh.dir());
+    replace(witness.path(), &external_witness(&mesh));
     assert_fails(mesh.command(&["up"]), "it lacks erasures, deletions or other decisions").await;
     mesh.start_adding(&["--accept-loss", EU]);
     let keeper = User::new(&mesh, EU, "demo", "keeper");
@@ -424,7 +420,7 @@ async fn neither_a_move_nor_a_restore_makes_the_witness_forget_a_hold() {
     let mut first = Mesh::up_with(&["--world", "one-region"]);
     let [moved, older, backups] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     first.kill_9();
-    copy(first.dir(), older.path());
+    replace(first.dir(), older.path());
     fs::rename(first.dir(), moved.path()).unwrap();
     let mut mesh = Mesh::up_on(moved);
     let officer = User::with_roles(&mesh, "demo", "olga", &["compliance"]);
@@ -434,7 +430,7 @@ async fn neither_a_move_nor_a_restore_makes_the_witness_forget_a_hold() {
     fs::remove_dir_all(mesh.dir()).unwrap();
     mesh.run_ok(&["backup", "restore", "--from", backups.path().to_str().unwrap()]);
     mesh.start();
-    copy(older.path(), first.dir());
+    replace(older.path(), first.dir());
     assert_fails(first.command(&["up"]), "would undo legal holds").await;
 }
 
@@ -445,18 +441,18 @@ async fn a_ledger_that_is_found_after_an_accepted_loss_brings_its_holds_too() {
     officer.group(&["ann"]).await;
     let [older, ledger] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     mesh.kill_9();
-    copy(mesh.dir(), older.path());
+    replace(mesh.dir(), older.path());
     mesh.start();
     let hold = officer.start_job("legal_hold", json!({"name": "case", "user_ids": ["ann"]})).await;
     let request = erasure::request(&officer, json!({"user_id": "ann"})).await;
     erasure::until_state(&officer, &request, "hidden").await;
     mesh.kill_9();
-    copy(&mesh.dir().join(EU).join("ledger"), ledger.path());
-    copy(older.path(), mesh.dir());
+    replace(&mesh.dir().join(EU).join("ledger"), ledger.path());
+    replace(older.path(), mesh.dir());
     mesh.start_adding(&["--accept-loss", EU]);
     assert_eq!(officer.code("GET", &hold, Value::Null).await, "not_found");
     mesh.kill_9();
-    copy(ledger.path(), &mesh.dir().join(EU).join("ledger"));
+    replace(ledger.path(), &mesh.dir().join(EU).join("ledger"));
     mesh.start();
     officer.until_job(&hold, "active").await;
 }

@@ -31,9 +31,7 @@ impl RelayFixture {
     async fn start() -> Self {
         let regions = format!("[[region]]\nedges = {EDGES}\n");
         let text = load_world("three-regions").replace("[[region]]\n", &regions);
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), &text).unwrap();
-        let mesh = Mesh::up_with(&["--world", file.path().to_str().unwrap()]);
+        let mesh = Mesh::in_world(&text);
         let home = mesh.edge(&mesh.regions()[0]);
         let ann = mesh.token("ann");
         let config = http::get(&home, "/v1/config", &ann).await.body;

@@ -1,32 +1,12 @@
 //! Tests that a zone's data is stored only in the zone's regions.
 
-use std::fs;
-use std::path::Path;
-
+use hearth_stories::files;
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use serde_json::json;
 
 use crate::group;
-
-/// Returns the files under `dir` that contain `needle`.
-fn files_containing(dir: &Path, needle: &[u8]) -> Vec<String> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(dir).unwrap().flatten() {
-        let path = entry.path();
-        if path.is_dir() {
-            found.extend(files_containing(&path, needle));
-        } else if fs::read(&path)
-            .unwrap_or_default()
-            .windows(needle.len())
-            .any(|window| window == needle)
-        {
-            found.push(path.display().to_string());
-        }
-    }
-    found
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pinned_tenant_is_served_and_stored_only_inside_its_zone() {
@@ -70,15 +50,12 @@ async fn a_pinned_tenant_is_served_and_stored_only_inside_its_zone() {
         let name = region["name"].as_str().unwrap();
         let dir = mesh.dir().join(name);
         assert_eq!(
-            !files_containing(&dir, secret.as_bytes()).is_empty(),
+            !files::containing(&dir, secret.as_bytes()).is_empty(),
             name == inside,
             "in {name}"
         );
-        assert!(!files_containing(&dir, control.as_bytes()).is_empty(), "in {name}");
+        assert!(!files::containing(&dir, control.as_bytes()).is_empty(), "in {name}");
     }
-    let copies = files_containing(mesh.dir(), secret.as_bytes());
-    assert!(
-        copies.iter().all(|path| path.starts_with(&*mesh.dir().join(&inside).to_string_lossy())),
-        "{copies:?}"
-    );
+    let copies = files::containing(mesh.dir(), secret.as_bytes());
+    assert!(copies.iter().all(|path| path.starts_with(mesh.dir().join(&inside))), "{copies:?}");
 }

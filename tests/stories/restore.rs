@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use hearth_stories::erasure::{self, group};
+use hearth_stories::files;
 use hearth_stories::mesh::{Mesh, hearth, small_world};
 use hearth_stories::mqtt::{Connect, Mqtt};
 use hearth_stories::terminal::Terminal;
@@ -178,9 +179,7 @@ async fn each_restore_of_the_same_backup_raises_every_epoch() {
     let terminal = Terminal::run(environment, &chat);
     let mut highest = 0;
     let copy = export.path().join("copy");
-    let copied =
-        std::process::Command::new("cp").arg("-a").arg(drill.backups.path()).arg(&copy).status();
-    assert!(copied.unwrap().success());
+    files::copy(drill.backups.path(), &copy);
     for (body, source) in [
         ("first-history", None),
         ("second-history", Some(drill.url())),

@@ -84,10 +84,8 @@ async fn token(edge: &str, user: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_thousand_reconnecting_sessions_miss_nothing_and_read_each_conversation_about_once() {
-    let world = tempfile::NamedTempFile::new().unwrap();
     let world_toml = load_world("one-region").replace("edges = 1", "edges = 3");
-    std::fs::write(world.path(), world_toml).unwrap();
-    let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
+    let mesh = Mesh::in_world(&world_toml);
     let region = &mesh.ready["regions"][0];
     let edges: Vec<String> = region["edges"].as_array().unwrap().iter().map(text).collect();
     let admin = text(&region["admin"]);

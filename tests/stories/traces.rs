@@ -102,10 +102,7 @@ fn traceparent(trace: u8) -> String {
 /// Sends messages through a mesh that exports to `otlp`. Every user-supplied string contains
 /// "secret".
 async fn check_traces(otlp: &str, backend: &Backend) {
-    let world = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(world.path(), small_world()).unwrap();
-    let world = world.path().to_str().unwrap();
-    let mesh = Mesh::up_with(&["--world", world, "--otlp", otlp, "--trace-ratio", "1"]);
+    let mesh = Mesh::in_world_with(&small_world(), &["--otlp", otlp, "--trace-ratio", "1"]);
     let (edge, ann) = (mesh.edge("ap-south"), mesh.token("secret-ann"));
     let mut sender = Socket::session(&edge, &ann).await;
     let mut receiver = Socket::session(&mesh.edge("us-east"), &mesh.token("secret-bob")).await;

@@ -3,27 +3,21 @@
 //! client cannot bypass it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use futures_util::{SinkExt as _, StreamExt as _};
 use hearth_stories::mesh::Mesh;
-use net::{Net as _, OsNet};
+use hearth_stories::proxy::{Received, Socket};
+use hearth_stories::stub::Stub;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
-use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::protocol::Role;
 
 use crate::trace::{Trace, fits};
 
 /// The retry delay in an injected `rate_limited` error.
 const RETRY_AFTER_MS: u64 = 200;
-
-type Stream = BufReader<net::Stream>;
-type Socket = WebSocketStream<Stream>;
 
 /// The state of the network between the client and all edges.
 #[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
@@ -64,46 +58,41 @@ enum Action {
 /// A running proxy. Dropping it closes its sockets.
 pub(crate) struct Proxy {
     shared: Arc<Shared>,
-    _listeners: JoinSet<()>,
+    _listeners: Vec<Stub>,
 }
 
 struct Shared {
     trace: Trace,
     /// The edge's URL and the proxy's URL, by region.
-    urls: BTreeMap<String, (String, String)>,
+    urls: OnceLock<BTreeMap<String, (String, String)>>,
     line: watch::Sender<NetworkState>,
     faults: Mutex<Vec<Fault>>,
 }
 
 impl Proxy {
     pub(crate) async fn start(mesh: &Mesh, trace: Trace) -> Self {
-        let (mut urls, mut listeners) = (BTreeMap::new(), Vec::new());
-        for region in mesh.regions() {
-            let listener = OsNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
-            let proxy_url = format!("http://{}", listener.local_addr().unwrap());
-            listeners.push((listener, mesh.edge(&region)));
-            urls.insert(region.clone(), (mesh.edge(&region), proxy_url));
-        }
         let shared = Arc::new(Shared {
             trace,
-            urls,
+            urls: OnceLock::new(),
             line: watch::Sender::default(),
             faults: Mutex::default(),
         });
-        let tasks = listeners.into_iter().map(|(mut listener, edge)| {
-            let shared = shared.clone();
-            async move {
-                let mut connections = JoinSet::new();
-                while let Ok((client, _)) = listener.accept().await {
-                    connections.spawn(shared.clone().serve(BufReader::new(client), edge.clone()));
-                }
-            }
-        });
-        Self { _listeners: tasks.collect(), shared }
+        let mut urls = BTreeMap::new();
+        let mut listeners = Vec::new();
+        for region in mesh.regions() {
+            let edge = mesh.edge(&region);
+            let served = shared.clone();
+            let listener =
+                Stub::tcp(move |client| served.clone().serve(client, edge.clone())).await;
+            urls.insert(region.clone(), (mesh.edge(&region), listener.url("")));
+            listeners.push(listener);
+        }
+        shared.urls.get_or_init(|| urls);
+        Self { shared, _listeners: listeners }
     }
 
     pub(crate) fn url(&self, region: &str) -> &str {
-        &self.shared.urls[region].1
+        &self.shared.urls()[region].1
     }
 
     /// Sets the network state. For [`NetworkState::Cut`], waits until every connection is closed.
@@ -120,48 +109,39 @@ impl Proxy {
 }
 
 impl Shared {
-    async fn serve(self: Arc<Self>, mut client: Stream, edge: String) {
+    async fn serve(self: Arc<Self>, client: net::Stream, edge: String) {
         // Read the request even if the line is cut, because Node 20's first `fetch` does not notice
         // an earlier close.
-        let Some(request) = read_http(&mut client).await else { return };
+        let Some(request) = Received::read(client).await else { return };
         let mut line = self.line.subscribe();
         tokio::select! {
             biased;
             _ = line.wait_for(|line| *line == NetworkState::Cut) => {}
-            _ = self.exchange(client, request, &edge) => {}
+            _ = self.exchange(request, &edge) => {}
         }
     }
 
     /// Serves one request, which may be a WebSocket upgrade. Returns `None` if either side
     /// disconnects.
-    async fn exchange(
-        &self,
-        mut client: Stream,
-        (head, body): (String, String),
-        edge: &str,
-    ) -> Option<()> {
-        let mut line = head.split(' ');
-        if self.record(json!({"request": line.next(), "path": line.next()})) == Some(Action::Refuse)
-        {
+    async fn exchange(&self, request: Received, edge: &str) -> Option<()> {
+        let [method, path] = request.start_line();
+        if self.record(json!({"request": method, "path": path})) == Some(Action::Refuse) {
             let head = "HTTP/1.1 429 Too Many Requests\r\naccess-control-allow-origin: *\r\n";
             let problem = json!({
                 "type": "about:blank", "title": "Rate limited", "status": 429,
                 "code": "rate_limited", "detail": "injected", "retry_after_ms": RETRY_AFTER_MS,
             });
-            return respond(client, head, &problem.to_string()).await;
+            return request.respond(head, &problem.to_string()).await;
         }
-        let address = edge.trim_start_matches("http://").parse().unwrap();
-        let mut edge = BufReader::new(OsNet.connect(address).await.ok()?);
-        edge.write_all(format!("{head}\r\n{body}").as_bytes()).await.ok()?;
-        let (head, body) = read_http(&mut edge).await?;
-        let status: u16 = head.split(' ').nth(1)?.parse().ok()?;
+        let response = request.forward(edge).await?;
+        let status: u16 = response.start_line()[1].parse().ok()?;
         self.record(json!({"status": status}));
         if status != 101 {
-            return respond(client, &head, &self.rewrite_urls(&body)).await;
+            let body = self.rewrite_urls(str::from_utf8(&response.body).ok()?);
+            return request.respond(&response.head, &body).await;
         }
-        client.write_all(format!("{head}\r\n").as_bytes()).await.ok()?;
-        let client = Socket::from_raw_socket(client, Role::Server, None).await;
-        self.relay(client, Socket::from_raw_socket(edge, Role::Client, None).await).await
+        let (client, edge) = request.upgrade(response).await?;
+        self.relay(client, edge).await
     }
 
     async fn relay(&self, mut client: Socket, mut edge: Socket) -> Option<()> {
@@ -220,34 +200,13 @@ impl Shared {
         action
     }
 
+    fn urls(&self) -> &BTreeMap<String, (String, String)> {
+        self.urls.get().expect("no client knows the proxy before it has started")
+    }
+
     fn rewrite_urls(&self, text: &str) -> String {
-        self.urls
+        self.urls()
             .values()
             .fold(text.to_owned(), |text, (edge, proxy_url)| text.replace(edge, proxy_url))
     }
-}
-
-/// Reads an HTTP message, and returns its head (without the final empty line) and body.
-async fn read_http(stream: &mut Stream) -> Option<(String, String)> {
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        stream.read_line(&mut head).await.ok().filter(|bytes| *bytes > 0)?;
-    }
-    head.truncate(head.len() - "\r\n".len());
-    let mut body = vec![0; head.lines().find_map(content_length).unwrap_or(0)];
-    stream.read_exact(&mut body).await.ok()?;
-    Some((head, String::from_utf8(body).ok()?))
-}
-
-/// Writes a response and closes the connection. Replaces the `content-length` in `head` with the
-/// length of `body`.
-async fn respond(mut client: Stream, head: &str, body: &str) -> Option<()> {
-    let head: String =
-        head.split_inclusive('\n').filter(|it| content_length(it).is_none()).collect();
-    let text = format!("{head}content-length: {}\r\nconnection: close\r\n\r\n{body}", body.len());
-    client.write_all(text.as_bytes()).await.ok()
-}
-
-fn content_length(line: &str) -> Option<usize> {
-    line.to_ascii_lowercase().strip_prefix("content-length:")?.trim().parse().ok()
 }

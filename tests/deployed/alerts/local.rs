@@ -1,9 +1,9 @@
 //! Alerts and dashboards of `hearth up`.
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
+use hearth_stories::disk::SmallDisk;
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::{eventually, http};
@@ -25,18 +25,7 @@ async fn load(mesh: &Mesh) -> Load {
 }
 
 fn mesh_with(world: &str, args: &[&str]) -> Mesh {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(file.path(), world).unwrap();
-    Mesh::up_with(&[&["--world", file.path().to_str().unwrap()], args].concat())
-}
-
-/// A mounted file system, which is unmounted when dropped.
-struct Mount(PathBuf);
-
-impl Drop for Mount {
-    fn drop(&mut self) {
-        _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
-    }
+    Mesh::with_files(&[("--world", world)], args)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,13 +54,7 @@ async fn a_default_local_mesh_fills_the_dashboards_and_is_silent_until_it_fails(
 #[ignore = "soak: alerts"]
 async fn a_filling_disk_opens_a_ticket_and_then_pages() {
     const SIZE: usize = 256 << 20;
-    let disk = tempfile::tempdir().unwrap();
-    let mut mount = Command::new("mount");
-    mount.args(["-t", "tmpfs", "-o", &format!("size={SIZE}"), "tmpfs"]).arg(disk.path());
-    if !mount.status().is_ok_and(|status| status.success()) {
-        return test_cluster::skip("mounting a tmpfs requires root");
-    }
-    let _mount = Mount(disk.path().to_owned());
+    let Some((_mount, disk)) = SmallDisk::mount(SIZE >> 20) else { return };
     let dir = tempfile::tempdir_in(disk.path()).unwrap();
     fs::write(dir.path().join("world.toml"), small_world()).unwrap();
     let mesh = Mesh::up_on(dir);

@@ -15,7 +15,7 @@ use serde_json::json;
 use store::{Mark, Store};
 use store_cql::{Scylla, ScyllaOptions};
 use test_cluster::proxy::{self, Counts, Proxy};
-use wire::{Durability, Epoch, RegionId, Slot, TenantId, UserId, ZoneId};
+use wire::{Durability, Epoch, RegionId, Slot, ZoneId};
 
 use super::requests::{frame, group};
 use super::{options, position, shard};
@@ -66,10 +66,8 @@ struct Sender {
 
 impl Sender {
     async fn new(deployment: &Deployment, n: u32) -> Self {
-        let issuer = auth::DevIssuer::load(&deployment.dir().join("keys")).unwrap();
         let members: Vec<_> = (0..MEMBERS).map(|member| format!("user-{n}-{member}")).collect();
-        let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new(&members[0]).unwrap());
-        let token = issuer.issue(&tenant, &user, None, 3_600, tasks::clock::unix_ms());
+        let token = deployment.token("demo", &members[0], &[]);
         let edge = &deployment.edges_from(1)[0];
         let request = json!({"name": "tea", "members": members[1..]});
         let created = http::post(edge, "/v1/groups", &token, request).await.body;

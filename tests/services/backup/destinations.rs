@@ -1,10 +1,11 @@
 //! A destination has one owner, and `hearth backup` reports everything that it lacks.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use hearth_stories::erasure::{self, group, send};
+use hearth_stories::files::{self, copy_contents};
 use hearth_stories::mesh::{Mesh, assert_fails, small_world, with_encryption};
 use hearth_stories::user::User;
 use serde_json::{Value, json};
@@ -69,9 +70,7 @@ async fn a_restored_copy_mirrors_no_erasure_until_it_supersedes_the_original() {
     let target = tempfile::tempdir().unwrap();
     let region = target.path().join("eu-west");
     fs::create_dir(&region).unwrap();
-    let mut copy_ledger = Command::new("cp");
-    copy_ledger.arg("-a").arg(original.dir().join("eu-west/ledger")).arg(region);
-    notes(copy_ledger);
+    files::copy(&original.dir().join("eu-west/ledger"), &region);
     notes(backups.restore(&original, &target));
     let copy = Mesh::up_on(target);
     assert!(!backups.mirrors_erasure(&copy, "ann").await);
@@ -127,15 +126,9 @@ async fn a_restore_cannot_use_up_the_eras_of_a_destination() {
     assert!(backups.path("eras/47").exists());
 }
 
-fn copy_into(from: &Path, to: &Path) {
-    let mut copy = Command::new("cp");
-    copy.arg("-a").arg(from.join(".")).arg(to);
-    notes(copy);
-}
-
 fn snapshot(mesh: &Mesh) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    copy_into(mesh.dir(), dir.path());
+    copy_contents(mesh.dir(), dir.path());
     dir
 }
 
@@ -154,7 +147,7 @@ async fn a_copy_that_is_behind_the_newest_backup_is_refused_unless_it_replaces_t
     mesh.kill_9();
     let abandoned = snapshot(&mesh);
     fs::remove_dir_all(mesh.dir()).unwrap();
-    copy_into(put_back.path(), mesh.dir());
+    copy_contents(put_back.path(), mesh.dir());
     assert_fails(mesh.command(&["up"]), "it lacks changes of backup").await;
     let accept = ["--accept-loss=eu-west", "--accept-loss=us-east", "--accept-loss=ap-south"];
     mesh.start_adding(&accept);

@@ -5,10 +5,11 @@ mod outages;
 mod servers;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use hearth_stories::disk::SmallDisk;
 use hearth_stories::erasure::{request, until_state};
+use hearth_stories::files::{self, replace};
 use hearth_stories::mesh::{
     Mesh, assert_fails, load_world, small_world, with_cold_history, with_encryption,
 };
@@ -16,7 +17,7 @@ use hearth_stories::user::{Retry, User};
 use hearth_stories::{eventually, markers};
 use serde_json::{Value, json};
 
-use super::holds::{copy_of, download, obstruct, replace};
+use super::holds::{copy_of, download, obstruct};
 
 const EU: &str = "eu-west";
 /// A full bucket and the newest page, which stays in the database.
@@ -37,16 +38,6 @@ pub(super) async fn fill(sender: &User, group: &str, bodies: &[&str]) {
             socket.next_of("message.ack").await;
         }
     }
-}
-
-/// Returns the files below a directory, in order.
-pub(super) fn files(dir: &Path) -> Vec<PathBuf> {
-    let Ok(entries) = fs::read_dir(dir) else {
-        return Vec::from_iter(dir.is_file().then(|| dir.into()));
-    };
-    let mut found: Vec<_> = entries.flat_map(|entry| files(&entry.unwrap().path())).collect();
-    found.sort();
-    found
 }
 
 pub(super) fn folder(mesh: &Mesh, region: &str) -> PathBuf {
@@ -178,7 +169,7 @@ async fn without_its_storage_only_old_messages_fail_and_nothing_is_attested() {
     repair();
     until_state(&olga, &erasure, "hidden").await;
 
-    let object = files(&folder(&mesh, EU)).remove(0);
+    let object = files::list(&folder(&mesh, EU)).remove(0);
     let intact = fs::read(&object).unwrap();
     fs::write(&object, &intact[1..]).unwrap();
     assert!(!mesh.run(&["admin", "purge", "--zone", "eu"]).status.success());
@@ -200,7 +191,7 @@ async fn objects_do_not_use_the_disk_reserve() {
     // The service reserves a fifth of this disk, and the store a twentieth.
     disk.fill(90);
     assert_fails(mesh.command(&["admin", "purge", "--zone", "eu"]), "cannot store").await;
-    assert!(files(&folder(&mesh, EU)).is_empty());
+    assert!(files::list(&folder(&mesh, EU)).is_empty());
     assert_eq!(chat.pages(&officer(&mesh)).await, before);
 }
 
@@ -229,7 +220,7 @@ async fn with_the_setting_removed_every_service_still_reads_and_deletes_cold_his
     let is_empty = || async { olga.history(&chat.id, 0).await.is_empty().then_some(()) };
     eventually("the messages to expire", is_empty).await;
     mesh.purge("eu");
-    assert!(files(&folder(&mesh, EU)).is_empty());
+    assert!(files::list(&folder(&mesh, EU)).is_empty());
     assert_eq!(copy_of(&olga, &hold).await.texts(&chat.id)[0], KEPT);
 }
 
@@ -271,7 +262,9 @@ async fn encrypted_objects_survive_a_move_a_rotation_damage_a_failover_and_a_res
     mesh.run_ok(&["admin", "encryption", "rotate", "--zone", "global"]);
 
     fs::remove_dir_all(folder(&mesh, EU)).unwrap();
-    files(&folder(&mesh, "us-east")).iter().for_each(|file| fs::write(file, [7; 99]).unwrap());
+    files::list(&folder(&mesh, "us-east"))
+        .iter()
+        .for_each(|file| fs::write(file, [7; 99]).unwrap());
     mesh.purge("global");
     mesh.run_ok(&["region", "kill", "ap-south"]);
     mesh.run_ok(&["region", "failover", "ap-south", "--accept-loss"]);
@@ -308,7 +301,7 @@ async fn an_accepted_loss_does_not_count_even_unavailable_cold_history_as_lost()
     mesh.stop();
     replace(&shelf.path().join(EU), &region);
     assert_fails(mesh.command(&["up"]), "--accept-loss").await;
-    let object = files(&folder(&mesh, EU)).remove(0);
+    let object = files::list(&folder(&mesh, EU)).remove(0);
     let intact = fs::read(&object).unwrap();
     fs::remove_file(&object).unwrap();
     mesh.start_adding(&["--accept-loss=eu-west"]);

@@ -1,12 +1,10 @@
 //! Erasure of users and conversations, from the request to the search of every region's files.
 
-use std::path::Path;
-use std::process::Command;
-
 use futures_util::future::join_all;
 use hearth_stories::erasure::{
     ADMIN, CONTROL, DEVICE, MARKERS, Scenario, TEXT, USER, group, request, send, show, until_state,
 };
+use hearth_stories::files::copy;
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::socket::Socket;
 use hearth_stories::user::User;
@@ -405,8 +403,4 @@ async fn an_unreadable_ledger_fails_closed_and_a_lost_one_is_refilled() {
     assert_eq!(refilled, original);
     admin.request_ok("GET", "/v1/inbox", Value::Null).await;
     assert_eq!(user.request("GET", "/v1/inbox", Value::Null).await.code(), "erased");
-}
-
-fn copy(directory: &Path, into: &Path) {
-    assert!(Command::new("cp").arg("-a").args([directory, into]).status().unwrap().success());
 }

@@ -79,20 +79,6 @@ pub(super) fn obstruct(directory: &Path) -> impl FnOnce() + use<> {
     }
 }
 
-pub(super) fn replace(source: &Path, target: &Path) {
-    if target.exists() {
-        fs::remove_dir_all(target).unwrap();
-    }
-    assert!(
-        std::process::Command::new("cp")
-            .arg("-a")
-            .args([source, target])
-            .status()
-            .unwrap()
-            .success()
-    );
-}
-
 async fn until_increased(mesh: &Mesh, series: &str, by: u64) {
     let read = || async { mesh.counter(series).await };
     let before = read().await;

@@ -106,12 +106,8 @@ async fn each_zone_keeps_to_its_hosts_and_buckets(mesh: &Mesh, s3: &Server, ann:
 #[ignore = "ci: s3-clamd"]
 async fn a_damaged_object_gets_no_presigned_url_until_it_is_repaired() {
     let Some(s3) = Server::s3(&["open"]).await else { return };
-    let dir = tempfile::tempdir().unwrap();
-    let [world, services] =
-        ["world", "services"].map(|name| format!("{}/{name}.toml", dir.path().display()));
-    fs::write(&world, small_world()).unwrap();
-    fs::write(&services, s3.bucket_config("global", EU, "open")).unwrap();
-    let mesh = Mesh::up_with(&["--world", &world, "--services", &services]);
+    let services = s3.bucket_config("global", EU, "open");
+    let mesh = Mesh::with_files(&[("--world", &small_world()), ("--services", &services)], &[]);
     let ann = User::new(&mesh, EU, "demo", "ann");
     for size in [1_000, 600_000] {
         let content = filler(size);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use hearth_stories::media::servers::VIRUS;
 use hearth_stories::media::{announcement, filler};
 use hearth_stories::mesh::Mesh;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use hearth_stories::stub::{Request, Stub};
 
 use super::*;
 
@@ -14,7 +14,9 @@ const QUOTA_BYTES: usize = 8_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
-    let (scanner, is_up) = scanner().await;
+    let is_up = Arc::new(AtomicBool::new(false));
+    let server = Stub::http(is_up.clone(), scan).await;
+    let scanner = server.url("/scan");
     let services = tempfile::NamedTempFile::new().unwrap();
     let configure = |orphan_ttl_s: u32| {
         let text = format!(
@@ -84,30 +86,8 @@ async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
     bob.download(&waiting).await;
 }
 
-/// Starts a scanner, and returns its URL and an availability flag. While the flag is false, the
-/// scanner responds with 503.
-#[allow(clippy::disallowed_types, reason = "a real socket outside the product")]
-async fn scanner() -> (String, Arc<AtomicBool>) {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}/scan", listener.local_addr().unwrap());
-    let is_up = Arc::new(AtomicBool::new(false));
-    let flag = is_up.clone();
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let status = if is_up.load(Ordering::Relaxed) { 200 } else { 503 };
-            tokio::spawn(async move {
-                let (mut lines, mut body) = (BufReader::new(stream).lines(), Vec::new());
-                while let Some(line) = lines.next_line().await?.filter(|line| !line.is_empty()) {
-                    if let Some(length) = line.strip_prefix("content-length: ") {
-                        body = vec![0; length.parse().unwrap()];
-                    }
-                }
-                lines.get_mut().read_exact(&mut body).await?;
-                let verdict = json!({"clean": body != VIRUS});
-                let response = format!("HTTP/1.1 {status} \r\nconnection: close\r\n\r\n{verdict}");
-                lines.get_mut().write_all(response.as_bytes()).await
-            });
-        }
-    });
-    (url, flag)
+/// The scanner. It responds with 503 while `is_up` is false.
+async fn scan(is_up: Arc<AtomicBool>, request: Request) -> (u16, String) {
+    let status = if is_up.load(Ordering::Relaxed) { 200 } else { 503 };
+    (status, json!({"clean": request.body()[..] != VIRUS[..]}).to_string())
 }

@@ -1,9 +1,7 @@
 //! Tests of user reports, in the tenant that is pinned to a zone.
 
-use std::fs;
-use std::path::Path;
-
 use futures_util::stream::{self, StreamExt as _};
+use hearth_stories::files::dir_contains;
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
 
@@ -66,8 +64,8 @@ async fn a_report_keeps_its_evidence_and_only_the_tenants_moderators_can_read_it
     mesh.stop();
     for region in mesh.regions() {
         let dir = mesh.dir().join(&region);
-        assert_eq!(dir_contains(&dir, REASON), region == "eu-west", "{region}");
-        assert!(region == "eu-west" || !dir_contains(&dir, THREAT), "{region}");
+        assert_eq!(dir_contains(&dir, REASON.as_bytes()), region == "eu-west", "{region}");
+        assert!(region == "eu-west" || !dir_contains(&dir, THREAT.as_bytes()), "{region}");
     }
 }
 
@@ -128,11 +126,4 @@ async fn the_largest_messages_fill_no_table(user: &User, moderator: &User) {
     assert_eq!(open.len(), REPORTS_PER_DAY);
     assert!(open.iter().all(|report| report["message"]["body"] == body));
     assert!(open.iter().rev().is_sorted_by_key(|report| report["ts_ms"].as_u64()));
-}
-
-fn dir_contains(path: &Path, needle: &str) -> bool {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().any(|entry| dir_contains(&entry.path(), needle)),
-        Err(_) => String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains(needle),
-    }
 }

@@ -11,7 +11,7 @@ const LINK: &str = "see https://evil.example/x";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
-    let classifier = Classifier::start().await;
+    let (classifier, server) = Classifier::start().await;
     let mut mesh = Mesh::with_services("egress.zones.eu = [\"*.example.eu\"]");
     let [ann, pinned] =
         ["demo", "demo-eu"].map(|it| User::with_roles(&mesh, it, "ann", &["tenant_admin"]));
@@ -23,8 +23,8 @@ async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
     for url in ["https://169.254.169.254/", "file:///etc/passwd", "no url"] {
         assert_eq!(ann.request("PUT", RULES, rules(url)).await.code(), "bad_request", "{url}");
     }
-    ann.request_ok("PUT", RULES, rules(&classifier.url)).await;
-    assert_eq!(ann.request_ok("GET", RULES, Value::Null).await, rules(&classifier.url));
+    ann.request_ok("PUT", RULES, rules(&server.url("/score"))).await;
+    assert_eq!(ann.request_ok("GET", RULES, Value::Null).await, rules(&server.url("/score")));
 
     let foreign = pinned.send(&other_group, "a toxic scam of another tenant").await;
     let clean = ann.send(&group, "scampi").await;

@@ -2,7 +2,6 @@
 //! one mesh, but use separate users.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
 use futures_util::future::join_all;
 use hearth_stories::eventually;
@@ -42,13 +41,7 @@ async fn pushes_respect_settings_budget_tenant_and_zone() {
     assert_eq!(["mentioned", "leaver", "newcomer"].map(|it| seqs(&receivers, it)), [[2], [1], [2]]);
     assert_eq!(seqs(&receivers, "reader0"), [1, 3]);
     assert_eq!(kinds(&receivers, "flooded"), [&["message"; BURST][..], &["summary"]].concat());
-    for region in mesh.regions() {
-        let grep = Command::new("grep")
-            .args(["-rqaF", PINNED_TOKEN])
-            .arg(mesh.dir().join(&region))
-            .status();
-        assert_eq!(grep.unwrap().success(), region == "eu-west", "the registration in {region}");
-    }
+    assert_eq!(mesh.regions_containing(PINNED_TOKEN), ["eu-west"], "the registration");
 }
 
 fn seqs(receivers: &Receivers, address: &str) -> Vec<u64> {

@@ -11,7 +11,7 @@ use hearth_stories::user::moderation::{REPORTS, RULES};
 use hearth_stories::user::{User, text};
 use serde_json::{Value, json};
 
-use super::{Expected, Read, admin, copy};
+use super::{Expected, Read, admin, copy_contents};
 
 pub(super) const FILE: &str = "a file in the encrypted zone";
 pub(super) const RARE_WORD: &str = "lighthouse";
@@ -47,7 +47,7 @@ pub(super) async fn write(dir: &Path) {
     let id = device.group(&[]).await;
     device.send(id, SECRET).await;
     expected.mls_group = id.to_string();
-    copy(device.close().await.dir(), &dir.join("device"));
+    copy_contents(device.close().await.dir(), &dir.join("device"));
 
     for (tenant, paths) in [("demo", paths), ("demo-eu", sealed_paths)] {
         let reader = admin(&mesh, tenant);
@@ -59,7 +59,7 @@ pub(super) async fn write(dir: &Path) {
     fs::write(dir.join("expected.json"), serde_json::to_vec(&expected).unwrap()).unwrap();
     mesh.kill_9();
     // This copy precedes the backup, so it does not name a destination outside the archive.
-    copy(mesh.dir(), &dir.join("data"));
+    copy_contents(mesh.dir(), &dir.join("data"));
     mesh.run_ok(&["backup", "create", "--to", &format!("file://{}/backups", dir.display())]);
 }
 

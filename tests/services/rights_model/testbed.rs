@@ -7,16 +7,13 @@ use std::time::Duration;
 use auth::DevIssuer;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::push::Receivers;
+use hearth_stories::stub::{self, Stub};
 use hearth_stories::{app, eventually};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Request, Response};
+use hyper::Request;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use net::{Net as _, OsNet};
+use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
 use serde_json::Value;
 
@@ -71,6 +68,7 @@ pub(super) struct Testbed<'a> {
     pub(super) issuer: DevIssuer,
     pub(super) webhook_url: String,
     webhooks: Webhooks,
+    _receiver: Stub,
     mesh: Mesh,
     http: Client<HttpConnector, String>,
 }
@@ -97,12 +95,13 @@ impl<'a> Testbed<'a> {
 
         let issuer = DevIssuer::load(&mesh.dir().join("keys")).unwrap();
         let webhooks = Webhooks::default();
-        let webhook_url = listen(webhooks.clone()).await;
+        let receiver = Stub::http(webhooks.clone(), receive).await;
+        let webhook_url = receiver.url("");
         // An edge closes a connection after 10 s without its first request.
         let idle_timeout = Duration::from_secs(5);
         let http =
             Client::builder(TokioExecutor::new()).pool_idle_timeout(idle_timeout).build_http();
-        Self { pushes, issuer, webhook_url, webhooks, mesh, http }
+        Self { pushes, issuer, webhook_url, webhooks, _receiver: receiver, mesh, http }
     }
 
     /// Returns the address of a region's `edge` or `mqtt` listener.
@@ -159,25 +158,9 @@ impl<'a> Testbed<'a> {
     }
 }
 
-async fn listen(webhooks: Webhooks) -> String {
-    let mut listener = OsNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let webhooks = webhooks.clone();
-            let service = service_fn(move |request| receive(webhooks.clone(), request));
-            tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
-        }
-    });
-    url
-}
-
-async fn receive(
-    webhooks: Webhooks,
-    request: Request<Incoming>,
-) -> hyper::Result<Response<String>> {
+async fn receive(webhooks: Webhooks, request: stub::Request) -> (u16, String) {
     let path = request.uri().path().to_owned();
-    let event: Value = serde_json::from_slice(&request.collect().await?.to_bytes()).unwrap();
+    let event: Value = serde_json::from_slice(request.body()).unwrap();
     webhooks.lock().entry(path).or_default().push(event);
-    Ok(Response::new(String::new()))
+    (200, String::new())
 }

@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use test_cluster::{Hosts, Reaper};
 use super::{FOURTH_REGION, REGIONS};
 use crate::http;
 use crate::mesh::hearth;
+use crate::process::{Process, Signal, signal};
 
 pub use wire::NodeRole;
 use wire::version::Feature;
@@ -40,7 +41,7 @@ pub struct Node {
     home: PathBuf,
     hosts: Arc<Hosts>,
     reaper: Arc<Reaper>,
-    process: Mutex<Option<Child>>,
+    process: Mutex<Option<Process>>,
 }
 
 impl Node {
@@ -192,7 +193,7 @@ impl Node {
             .stderr(log)
             .spawn()
             .expect("hearth starts");
-        self.reaper.add_process(process.id());
+        let process = Process::reaped(process, Arc::clone(&self.reaper));
         assert!(self.process().replace(process).is_none(), "{} is already running", self.name);
     }
 
@@ -204,7 +205,6 @@ impl Node {
         if alive.try_wait().is_ok_and(|ended| ended.is_none()) {
             return true;
         }
-        self.reaper.remove_process(alive.id());
         *process = None;
         false
     }
@@ -214,10 +214,7 @@ impl Node {
     /// # Panics
     /// Panics if the node is not running.
     pub fn kill(&self) {
-        let mut process = self.process().take().unwrap_or_else(|| panic!("{} is dead", self.name));
-        process.kill().expect("failed to kill the process");
-        process.wait().expect("failed to wait for the process");
-        self.reaper.remove_process(process.id());
+        drop(self.take_process());
     }
 
     /// Sends SIGTERM and waits for a graceful shutdown.
@@ -225,10 +222,7 @@ impl Node {
     /// # Panics
     /// Panics if the node is not running, or if it exits with an error.
     pub fn stop(&self) {
-        self.signal("TERM");
-        let mut process = self.process().take().unwrap_or_else(|| panic!("{} is dead", self.name));
-        let status = process.wait().expect("failed to wait for the process");
-        self.reaper.remove_process(process.id());
+        let status = self.take_process().stop();
         assert!(status.success(), "{} exited with {status}:\n{}", self.name, self.log_tail());
     }
 
@@ -237,18 +231,18 @@ impl Node {
     /// # Panics
     /// Panics if the node is not running.
     pub fn pause(&self) {
-        self.signal("STOP");
+        signal(self.pid(), Signal::SIGSTOP);
     }
 
     /// Sends SIGHUP, which makes the node reload its files.
     pub fn reload(&self) {
-        self.signal("HUP");
+        signal(self.pid(), Signal::SIGHUP);
     }
 
     /// Sends SIGCONT if the process exists.
     pub fn resume(&self) {
         if self.is_alive() {
-            self.signal("CONT");
+            signal(self.pid(), Signal::SIGCONT);
         }
     }
 
@@ -258,17 +252,7 @@ impl Node {
     /// Panics if the node is not running.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.process().as_ref().map(Child::id).unwrap_or_else(|| panic!("{} is dead", self.name))
-    }
-
-    fn signal(&self, name: &str) {
-        let pid = self.pid();
-        let status = Command::new("kill").arg(format!("-{name}")).arg(pid.to_string()).status();
-        assert!(
-            status.is_ok_and(|status| status.success()),
-            "failed to send SIG{name} to {}",
-            self.name
-        );
+        self.process().as_ref().unwrap_or_else(|| panic!("{} is dead", self.name)).id()
     }
 
     /// Returns the CPU time that the process has used, in seconds.
@@ -317,7 +301,11 @@ impl Node {
         self.home.join("log.jsonl")
     }
 
-    fn process(&self) -> MutexGuard<'_, Option<Child>> {
+    fn take_process(&self) -> Process {
+        self.process().take().unwrap_or_else(|| panic!("{} is dead", self.name))
+    }
+
+    fn process(&self) -> MutexGuard<'_, Option<Process>> {
         self.process.lock()
     }
 }
@@ -327,15 +315,5 @@ fn kind(role: NodeRole) -> &'static str {
         NodeRole::Core => "core",
         NodeRole::Edge => "edge",
         NodeRole::Worker => "worker",
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(mut process) = self.process().take() {
-            _ = process.kill();
-            _ = process.wait();
-            self.reaper.remove_process(process.id());
-        }
     }
 }

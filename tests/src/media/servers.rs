@@ -6,11 +6,13 @@
 use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use tempfile::TempDir;
 use test_cluster::{Reaper, skip};
 
+use crate::process::Process;
 use crate::{HANG_TIMEOUT, eventually_within};
 
 const S3PROXY_VERSION: &str = "2.6.0";
@@ -20,10 +22,9 @@ pub const VIRUS: &[u8] = b"hearth-story-virus-5d1c";
 
 /// A server process that is killed when dropped.
 pub struct Server {
+    process: Process,
     pub port: u16,
     dir: TempDir,
-    process: Child,
-    reaper: Reaper,
 }
 
 impl Server {
@@ -104,13 +105,13 @@ impl Server {
         // server starts.
         let mut ports = std::iter::repeat_with(|| rand::random_range(12_000..15_000));
         let port = ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap();
-        let (dir, reaper) = (tempfile::tempdir().unwrap(), Reaper::start());
+        let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         let output = fs::File::create(&log).unwrap();
         let mut command = command(dir.path(), port);
         command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
-        let mut server = Self { port, dir, process: command.spawn().unwrap(), reaper };
-        server.reaper.add_process(server.process.id());
+        let process = Process::reaped(command.spawn().unwrap(), Arc::new(Reaper::start()));
+        let mut server = Self { process, port, dir };
         eventually_within(3 * HANG_TIMEOUT, "the server to listen", || {
             assert!(server.process.try_wait().unwrap().is_none(), "{:?}", fs::read_to_string(&log));
             std::future::ready(TcpStream::connect(("127.0.0.1", port)).ok())
@@ -134,14 +135,6 @@ impl Server {
              access_key_id = 'story'\nsecret_access_key = 'story-secret'\n",
             self.port
         )
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-        self.reaper.remove_process(self.process.id());
     }
 }
 

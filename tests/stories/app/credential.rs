@@ -35,13 +35,8 @@ async fn a_generated_key_and_the_demo_key_sign_for_the_backend() {
     assert_eq!(generate.output().unwrap().status.code(), Some(1));
     assert!(!pem.exists(), "a new key would not match the key set");
 
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(
-        dir.path().join("world.toml"),
-        world("one-region", "app_requests_per_second = 2") + &entry,
-    )
-    .unwrap();
-    let mesh = Mesh::up_on_with(dir, &["--dev-login"]);
+    let world = world("one-region", "app_requests_per_second = 2") + &entry;
+    let mesh = Mesh::in_world_with(&world, &["--dev-login"]);
     assert!(fs::exists(text(&mesh.ready["app"]["key_file"])).unwrap());
     let generated = key.issue(ISSUER, &wire::UserId::app(), 600, tasks::clock::unix_ms());
     for token in [generated, mesh.token("app:")] {

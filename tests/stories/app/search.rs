@@ -16,16 +16,11 @@ async fn the_embedded_index_is_searched_by_tenant() {
 #[ignore = "soak: app"]
 async fn opensearch_is_searched_by_tenant() {
     let Some(server) = OpenSearch::start().await else { return };
-    let (dir, world) = (tempfile::tempdir().unwrap(), world("one-region", ""));
+    let world = world("one-region", "");
     let zone = &world.parse::<toml::Table>().unwrap()["tenant"][0]["zone"];
     let services = format!("[search.opensearch.{zone}]\nurl = '{}'\nreplicas = 0", server.url);
-    let [world, services] =
-        [("world.toml", world), ("services.toml", services)].map(|(name, text)| {
-            let path = dir.path().join(name);
-            std::fs::write(&path, text).unwrap();
-            path.display().to_string()
-        });
-    Box::pin(search_by_tenant(Mesh::up_with(&["--world", &world, "--services", &services]))).await;
+    let mesh = Mesh::with_files(&[("--world", &world), ("--services", &services)], &[]);
+    Box::pin(search_by_tenant(mesh)).await;
 }
 
 async fn search_by_tenant(mesh: Mesh) {

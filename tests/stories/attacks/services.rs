@@ -2,7 +2,7 @@
 
 use hearth_stories::media::{announcement, fetch, filler};
 use hearth_stories::mesh::Mesh;
-use hearth_stories::silent_server::SilentServer;
+use hearth_stories::stub::Stub;
 use hearth_stories::user::User;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -52,11 +52,12 @@ async fn legitimate_users_are_served_during_attacks_on_the_services() {
     let (mesh, edge) = start_target();
     let mut users = LegitimateUsers::connect(&mesh, &edge).await;
 
-    let (server, mut testers) = (SilentServer::start().await, Vec::new());
+    let (server, mut testers) = (Stub::silent().await, Vec::new());
     for n in 0..8 {
         let user = attacker(&mesh, &format!("tester-{n}"));
         let id = group(&edge, &user.token, "hooked", &[]).await;
-        let request = json!({"url": server.url, "events": ["reaction"], "conversation_id": id});
+        let request =
+            json!({"url": server.url("/"), "events": ["reaction"], "conversation_id": id});
         let created = user.request_ok("POST", "/v1/subscriptions", request).await;
         testers
             .push((user, format!("/v1/subscriptions/{}/test", text(&created["subscription_id"]))));

@@ -1,19 +1,15 @@
 //! A proxy in front of an edge, which records a client's traffic and can falsify it.
 
-use std::io;
 use std::sync::Arc;
 
 use futures_util::{SinkExt as _, StreamExt as _};
 use hearth_stories::e2ee::{Offline, Online};
 use hearth_stories::http::{self, HttpResponse};
 use hearth_stories::mesh::Mesh;
-use net::Net as _;
+use hearth_stories::proxy::{Received, Socket};
+use hearth_stories::stub::Stub;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::task::JoinSet;
-use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::tungstenite::{self, Message};
 
 type Rewrite = Box<dyn Fn(&str, &mut HttpResponse) + Send>;
@@ -37,27 +33,20 @@ pub(super) struct State {
 
 pub(super) struct Proxy {
     state: Arc<Mutex<State>>,
-    _task: JoinSet<()>,
+    _server: Stub,
 }
 
 impl Proxy {
     /// Connects a new device of `user` through a new proxy.
-    #[allow(clippy::disallowed_types, reason = "a real socket outside the product")]
     pub(super) async fn connect(mesh: &Mesh, user: &str) -> (Self, Online) {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
         let edge = mesh.edge(&mesh.regions()[0]);
-        let (state, mut task) = (Arc::<Mutex<State>>::default(), JoinSet::new());
+        let state = Arc::<Mutex<State>>::default();
         let shared = state.clone();
-        task.spawn(async move {
-            let mut connections = JoinSet::new();
-            while let Ok((stream, _)) = listener.accept().await {
-                stream.set_nodelay(true).unwrap();
-                connections.spawn(Box::pin(serve(stream, edge.clone(), shared.clone())));
-            }
-        });
-        let device = Offline::with_token(vec![url], user, mesh.token(user)).connect().await;
-        (Self { state, _task: task }, device)
+        let server =
+            Stub::tcp(move |client| Box::pin(serve(client, edge.clone(), shared.clone()))).await;
+        let device =
+            Offline::with_token(vec![server.url("")], user, mesh.token(user)).connect().await;
+        (Self { state, _server: server }, device)
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -70,49 +59,30 @@ impl Proxy {
     }
 }
 
-async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<String> {
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        head.push(stream.read_u8().await?.into());
+async fn serve(client: net::Stream, edge: String, state: Arc<Mutex<State>>) -> Option<()> {
+    let request = Received::read(client).await?;
+    if request.head.to_lowercase().contains("upgrade: websocket") {
+        let response = request.forward(&edge).await?;
+        let (client, server) = request.upgrade(response).await?;
+        return Box::pin(relay(client, server, &state)).await.ok();
     }
-    Ok(head)
-}
-
-async fn serve(
-    mut client: impl AsyncRead + AsyncWrite + Unpin,
-    edge: String,
-    state: Arc<Mutex<State>>,
-) -> io::Result<()> {
-    let head = read_head(&mut client).await?;
-    if head.to_lowercase().contains("upgrade: websocket") {
-        let address = edge.trim_start_matches("http://").parse().unwrap();
-        let mut server = net::OsNet.connect(address).await?;
-        server.write_all(head.as_bytes()).await?;
-        client.write_all(read_head(&mut server).await?.as_bytes()).await?;
-        return Box::pin(relay(client, server, &state)).await.map_err(io::Error::other);
-    }
-    let header = |prefix: &str| head.lines().find_map(|line| line.strip_prefix(prefix));
-    let mut body = vec![0; header("content-length: ").map_or(0, |it| it.parse().unwrap())];
-    client.read_exact(&mut body).await?;
-    let [method, path] = [0, 1].map(|n| head.split(' ').nth(n).unwrap());
+    let [method, path] = request.start_line();
+    let token = request.head.lines().find_map(|line| line.strip_prefix("authorization: Bearer "));
     state.lock().requests.push(path.to_owned());
-    let response = http::request(method, &edge, path, header("authorization: Bearer "), body).await;
-    let mut response = response.map_err(io::Error::other)?;
+    let mut response =
+        http::request(method, &edge, path, token, request.body.clone()).await.ok()?;
     if let Some(rewrite) = &state.lock().rewrite {
         rewrite(path, &mut response);
     }
     let body = if response.status == 204 { String::new() } else { response.body.to_string() };
-    let reply = format!("HTTP/1.1 {} X\r\nconnection: close\r\n\r\n{body}", response.status);
-    client.write_all(reply.as_bytes()).await
+    request.respond(&format!("HTTP/1.1 {} X\r\n", response.status), &body).await
 }
 
 async fn relay(
-    client: impl AsyncRead + AsyncWrite + Unpin,
-    server: net::Stream,
+    mut client: Socket,
+    mut server: Socket,
     state: &Mutex<State>,
 ) -> tungstenite::Result<()> {
-    let mut client = WebSocketStream::from_raw_socket(client, Role::Server, None).await;
-    let mut server = WebSocketStream::from_raw_socket(server, Role::Client, None).await;
     let mut for_client = Vec::new();
     loop {
         let (message, is_from_client) = tokio::select! {

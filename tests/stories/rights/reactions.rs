@@ -118,10 +118,9 @@ pub(super) async fn a_channel_reader_cannot_list_other_readers(mesh: &Mesh) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tenant_can_define_custom_reactions() {
-    let world = tempfile::NamedTempFile::new().unwrap();
     let custom = "[[tenant]]\ncustom_reactions = ['party', ':ship_it:']\n";
-    std::fs::write(world.path(), load_world("one-region").replace("[[tenant]]\n", custom)).unwrap();
-    let mesh = Mesh::up_with(&["--no-services", "--world", world.path().to_str().unwrap()]);
+    let world = load_world("one-region").replace("[[tenant]]\n", custom);
+    let mesh = Mesh::in_world_with(&world, &["--no-services"]);
     let [ann] = users(&mesh, ["ann"]);
     let group = ann.create("group", &[]).await;
     ann.try_send(&group).await;

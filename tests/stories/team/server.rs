@@ -7,10 +7,9 @@ use std::path::PathBuf;
 use std::process::{Output, Stdio};
 
 use hearth_stories::mesh::hearth;
+use hearth_stories::process::{Signal, signal};
 use hearth_stories::{HANG_TIMEOUT, eventually};
 use net::Net as _;
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use parking_lot::Mutex;
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use serde_json::Value;
@@ -122,7 +121,7 @@ impl Server {
     /// Sends SIGHUP, and waits until the log contains `text`.
     pub(super) async fn reload(&self, text: &str) {
         let pid = self.process.as_ref().unwrap().id().unwrap();
-        kill(Pid::from_raw(pid.cast_signed()), Signal::SIGHUP).unwrap();
+        signal(pid, Signal::SIGHUP);
         self.logs(text).await;
     }
 

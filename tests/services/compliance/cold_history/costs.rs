@@ -60,7 +60,7 @@ async fn table_bytes(mesh: &mut Mesh) -> usize {
     mesh.purge("eu");
     mesh.stop();
     let is_journal = |file: &PathBuf| file.extension().is_some_and(|it| it == "jnl");
-    let journal = files(&mesh.dir().join(EU)).into_iter().find(is_journal).unwrap();
+    let journal = files::list(&mesh.dir().join(EU)).into_iter().find(is_journal).unwrap();
     let copy = tempfile::tempdir().unwrap();
     replace(journal.parent().unwrap(), copy.path());
     let database = fjall::Database::builder(copy.path()).open().unwrap();
@@ -81,7 +81,8 @@ async fn a_cold_message_takes_a_quarter_of_its_bytes_and_a_page_two_reads() {
     fs::write(mesh.dir().join("world.toml"), with_cold_history(&world)).unwrap();
     mesh.start();
     let freed = before - table_bytes(&mut mesh).await;
-    let (stored, objects) = (before / (moved + 200), bytes(files(&folder(&mesh, EU))) / moved);
+    let (stored, objects) =
+        (before / (moved + 200), bytes(files::list(&folder(&mesh, EU))) / moved);
     println!(
         "bytes per message: {stored} in tables, {} of them freed, {objects} in objects",
         freed / moved

@@ -157,7 +157,7 @@ async fn a_lost_message_leaves_no_file_and_no_pin_and_is_a_gap_in_a_hold() {
     post_file("zqkeptfile").await;
     mesh.purge("eu");
     mesh.stop();
-    fs::remove_file(files(&folder(&mesh, EU)).remove(0)).unwrap();
+    fs::remove_file(files::list(&folder(&mesh, EU)).remove(0)).unwrap();
     mesh.start();
     let olga = officer(&mesh);
     let hold =

@@ -1,6 +1,5 @@
 //! An encrypted zone in a deployment on Cassandra and S3.
 
-use auth::DevIssuer;
 use hearth_stories::deployment::{self, Deployment, NodeRole, REGIONS};
 use hearth_stories::media::servers::Server;
 
@@ -59,8 +58,6 @@ async fn cassandra_and_s3_hold_no_plaintext_of_an_encrypted_zone() {
 }
 
 fn sign_in(deployment: &Deployment, tenant: &str) -> User {
-    let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
-    let (tenant, user) = (tenant.parse().unwrap(), "ann".parse().unwrap());
-    let token = issuer.issue_with_roles(&tenant, &user, None, &[], 3_600, tasks::clock::unix_ms());
+    let token = deployment.token(tenant, "ann", &[]);
     User::with_token(deployment.edges_from(1).remove(0), token)
 }

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt as _;
 
 use hearth_stories::disk::SmallDisk;
 use hearth_stories::erasure::{request, until_state};
+use hearth_stories::files::{self, replace};
 use hearth_stories::mesh::{assert_fails, small_world, with_cold_history};
 use hearth_stories::user::text;
 use rand::SeedableRng as _;
@@ -240,10 +241,7 @@ impl Operator {
         let Some(id) = ids.choose(&mut self.rng) else { return };
         fill(&self.officer(), id, &vec![FILLER; MESSAGES]).await;
         self.purge().await;
-        assert!(
-            !cold_history::files(&cold_history::folder(&self.mesh, EU).join("z1").join(id))
-                .is_empty()
-        );
+        assert!(!files::list(&cold_history::folder(&self.mesh, EU).join("z1").join(id)).is_empty());
     }
 
     async fn delete_oldest(&mut self, sender: &'static str) {
