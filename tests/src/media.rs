@@ -1,4 +1,4 @@
-//! A raw client for the media routes, used by their tests and benchmark.
+//! A raw client for the media routes, used by their tests.
 
 pub mod servers;
 

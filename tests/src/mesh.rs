@@ -31,7 +31,7 @@ pub fn hearth() -> &'static Path {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "--package", "hearth"]);
         if profile_dir.file_name().is_some_and(|name| name == "release") {
-            // Benchmarks measure the release build.
+            // Some soak suites test the release build.
             cargo.args(["--release", "--features", "full"]);
         } else {
             cargo.args(["--features", "dev"]);

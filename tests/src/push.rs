@@ -126,11 +126,6 @@ impl Receivers {
         self.request(&format!("/answer/{address}"), response).await;
     }
 
-    /// Returns the number of requests to paths under `/sink`.
-    pub async fn sink_count(&self) -> u64 {
-        self.request("/sink", Value::Null).await.as_u64().unwrap()
-    }
-
     /// Returns all push attempts to `address` so far. Panics if any request violated a provider's
     /// rules.
     #[must_use]

@@ -255,23 +255,6 @@ impl Node {
         self.process().as_ref().unwrap_or_else(|| panic!("{} is dead", self.name)).id()
     }
 
-    /// Returns the CPU time that the process has used, in seconds.
-    ///
-    /// # Panics
-    /// Panics if the node is not running.
-    #[must_use]
-    pub fn cpu_seconds(&self) -> f64 {
-        // /proc reports times in hundredths of a second on all Linux platforms.
-        const TICKS: f64 = 100.0;
-        let pid = self.pid();
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("the process is running");
-        // Skip the process name, which may contain any character.
-        let fields: Vec<&str> =
-            stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-        let ticks = |n: usize| fields[n].parse::<u32>().expect("a number");
-        f64::from(ticks(11) + ticks(12)) / TICKS
-    }
-
     /// Returns the current end offset of the node's log.
     #[must_use]
     pub fn log_mark(&self) -> u64 {

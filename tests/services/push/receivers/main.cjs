@@ -13,7 +13,6 @@ const webpush = require("./webpush.cjs");
 const print = (line) => console.log(JSON.stringify(line));
 /** The response that a test has configured for each address. Status 0 means no response. */
 const overrides = new Map();
-let sinkCount = 0;
 
 function writeKeys() {
   const openssl = (args) => execFileSync("openssl", args.split(/\s+/), { stdio: "pipe" });
@@ -38,7 +37,6 @@ function route({ url, headers, httpVersion }, body, origin, reply) {
   if (first === "page") return reply(200, firefox.PAGE, { "content-type": "text/html" });
   if (first === "worker.js") return reply(200, firefox.WORKER, { "content-type": "text/javascript" });
   // For the benchmark: counts pushes without validating them.
-  if (first === "sink") return reply(200, name ? ++sinkCount : sinkCount);
   if (first === "report") print({ to: name, payload: JSON.parse(body) });
   else if (first === "answer") overrides.set(name, JSON.parse(body));
   else if (first === "firefox") firefox.start(origin, name);
