@@ -46,7 +46,7 @@ impl UpLimits {
         config::load(path, |root| {
             let LimitsFile { mut edge, core, store } = root.read()?;
             for warning in root.errors().warnings() {
-                tracing::warn!("{}, {warning}", path.display());
+                control_api::out::note(format_args!("warning: {}, {warning}", path.display()));
             }
             edge.limit_loopback &=
                 has_remote_clients || root.table("edge")?.contains("limit_loopback");

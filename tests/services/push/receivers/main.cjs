@@ -36,7 +36,6 @@ function route({ url, headers, httpVersion }, body, origin, reply) {
   if (first === "token") return reply(200, fcm.grant(headers, body, origin));
   if (first === "page") return reply(200, firefox.PAGE, { "content-type": "text/html" });
   if (first === "worker.js") return reply(200, firefox.WORKER, { "content-type": "text/javascript" });
-  // For the benchmark: counts pushes without validating them.
   if (first === "report") print({ to: name, payload: JSON.parse(body) });
   else if (first === "answer") overrides.set(name, JSON.parse(body));
   else if (first === "firefox") firefox.start(origin, name);
