@@ -95,6 +95,9 @@ impl Viewer<'_> {
                     self.describe(&Event::RoleChanged(heir, Role::Owner), facts);
                 }
             }
+            Event::RoleChanged(user, role) if self.may_share_key(user) => {
+                facts.allow(format!("{ERASED} is {}", role.name()));
+            }
             Event::RoleChanged(user, role) => {
                 self.membership(
                     user,
@@ -103,6 +106,17 @@ impl Viewer<'_> {
                 );
             }
         }
+    }
+
+    /// A change lists its roles by user ID, so one that names two erased users shows only one.
+    fn may_share_key(&self, user: User) -> bool {
+        let is_erased = |user| self.state.name(user) == ERASED;
+        self.room().log.windows(2).any(|pair| match *pair {
+            [Event::RoleChanged(a, _), Event::RoleChanged(b, _)] => {
+                a != b && is_erased(a) && is_erased(b) && [a, b].contains(&user)
+            }
+            _ => false,
+        })
     }
 
     fn pins(&self, pins: &[usize]) -> Vec<String> {

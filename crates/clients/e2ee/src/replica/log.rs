@@ -37,7 +37,10 @@ impl Replica<'_> {
                 if self.reach(at, is_early).await? || self.group.is_none() {
                     continue;
                 }
-                self.state.epoch.has_gap |= !is_next;
+                if !is_next {
+                    self.state.epoch.has_gap = true;
+                    self.state.start_ver = self.state.start_ver.max(at.ver.saturating_sub(1));
+                }
             }
             self.apply(at, event).await?;
             is_saved = false;

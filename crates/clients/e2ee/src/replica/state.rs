@@ -88,7 +88,7 @@ pub(crate) struct State {
     /// The numbers of the segments that have changed since the backup last collected them.
     #[serde(default)]
     pub(crate) changed: Ranges,
-    /// The head of the log when this device first read it.
+    /// This device has skipped no change after this one.
     #[serde(default)]
     pub(crate) start_ver: u64,
     /// The position of the device whose `readers` this one has last imported.
@@ -172,7 +172,7 @@ impl State {
 
     /// Returns whether this device has followed the log past a message.
     pub(crate) fn has_received(&self, seq: u64, ver: u64) -> bool {
-        (1..ver).contains(&self.start_ver) && seq <= self.last_seq && !self.epoch.has_gap
+        (1..ver).contains(&self.start_ver) && seq <= self.last_seq
     }
 
     pub(super) fn add_missing(&mut self, id: u64) {

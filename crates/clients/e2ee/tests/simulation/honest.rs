@@ -43,6 +43,13 @@ fn no_message_is_silently_unreadable_when_keys_are_lost() {
     assert!(counts.of("readable") > 30 && counts.of("crash") > 0);
 }
 
+/// With this seed, one of Dave's devices skips 32 messages while he is not a member.
+#[test]
+fn a_device_imports_the_messages_that_it_skipped_during_a_removal() {
+    let settings = Settings { has_losses: true, steps: 200, burst_max: 64 };
+    simulate(1_799_185_159_015, settings, &mut Counts::default());
+}
+
 #[test]
 #[ignore = "soak: mls"]
 fn no_message_of_100_000_is_silently_unreadable() {
