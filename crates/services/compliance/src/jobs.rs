@@ -14,14 +14,9 @@ use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tokio_util::task::AbortOnDropHandle;
 use topology::World;
 use wire::command::Refusal;
-use wire::{Durability, ShardId, TenantId, ZoneId};
+use wire::{Durability, ShardId, TenantId};
 
 use crate::{Shared, zone_scan};
-
-/// The jobs of this table all run on the shard of the zone's table, so that they can share a scan.
-pub(crate) const RETENTION_TABLE: &str = "retention";
-/// The key in the zone's table that names the last tenant to write its [`RETENTION_TABLE`].
-const RETENTION_KEY: &str = "retention/written";
 
 /// The result of one run: the delay until the next, or `None` to wait for a write to the table. A
 /// failed run is retried with a backoff.
@@ -40,12 +35,27 @@ impl Job {
     }
 }
 
-struct TenantJob {
-    job: &'static Job,
+type Run = dyn Fn(Arc<Shared>, TenantId) -> BoxFuture<'static, Outcome> + Send + Sync;
+
+/// A job that runs while its tenant exists, and reports its failures.
+pub(crate) struct TenantJob {
+    name: &'static str,
+    run: Box<Run>,
     shared: Arc<Shared>,
     tenant: TenantId,
     /// Whether this node has had the tenant in its world.
     is_known: bool,
+}
+
+impl TenantJob {
+    pub(crate) fn new(
+        name: &'static str,
+        shared: Arc<Shared>,
+        tenant: TenantId,
+        run: impl Fn(Arc<Shared>, TenantId) -> BoxFuture<'static, Outcome> + Send + Sync + 'static,
+    ) -> Self {
+        Self { name, run: Box::new(run), shared, tenant, is_known: false }
+    }
 }
 
 #[boxed_async]
@@ -59,10 +69,10 @@ impl service::jobs::Job for TenantJob {
             // The tenant has been removed.
             return Next::Idle;
         }
-        match (self.job.run)(self.shared.clone(), self.tenant.clone()).await {
+        match (self.run)(self.shared.clone(), self.tenant.clone()).await {
             Ok(delay) => delay.map_or(Next::Idle, Next::After),
             Err(error) => {
-                report(self.job.table, &self.tenant, &error);
+                report(self.name, &self.tenant, &error);
                 Next::Retry
             }
         }
@@ -129,12 +139,8 @@ impl JobConsumer {
 impl Runs {
     fn wake(&self, tenant: &TenantId, is_due: impl Fn(&Job) -> bool) {
         for (index, job) in self.jobs.iter().enumerate().filter(|(_, job)| is_due(job)) {
-            self.scheduler.wake((tenant.clone(), index), || TenantJob {
-                job,
-                shared: self.shared.clone(),
-                tenant: tenant.clone(),
-                is_known: false,
-            });
+            let create = || TenantJob::new(job.table, self.shared.clone(), tenant.clone(), job.run);
+            self.scheduler.wake((tenant.clone(), index), create);
         }
     }
 
@@ -157,39 +163,11 @@ impl Runs {
         let context = &self.shared.context;
         let mut tenants = context.tenants_to_resume(shard.zone, table).await;
         while let Some(tenant) = tenants.next().await {
-            if shard_of(&context.world, &tenant, table) == Some(shard) {
+            if context.world.table_id(&tenant, table).is_some_and(|id| id.shard == shard) {
                 self.wake(&tenant, |job| job.table == table);
             }
         }
     }
-}
-
-/// Returns the shard that resumes the jobs of a table.
-fn shard_of(world: &World, tenant: &TenantId, table: &str) -> Option<ShardId> {
-    let id = if table == RETENTION_TABLE {
-        world.zone_table_id(world.tenancy(tenant)?.zone)
-    } else {
-        world.table_id(tenant, table)
-    };
-    id.map(|id| id.shard)
-}
-
-/// Wakes the retention jobs of some tenants through the log of the zone's table.
-async fn forward(
-    shared: Arc<Shared>,
-    zone: ZoneId,
-    tenants: BTreeSet<TenantId>,
-) -> Result<(), ConsumerError> {
-    let table = shared.context.zone_table(zone);
-    for tenant in &tenants {
-        // Unlike `retry`, this includes a tenant that this node does not know yet.
-        let mut backoff = BACKOFF;
-        while let Err(error) = table.put(RETENTION_KEY, tenant).await {
-            report(RETENTION_TABLE, tenant, &error);
-            backoff.pause().await;
-        }
-    }
-    Ok(())
 }
 
 #[boxed_async]
@@ -210,43 +188,11 @@ impl Consumer for JobConsumer {
     async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
-        context: &ConsumerContext,
+        _: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        let (shared, zone) = (&self.runs.shared, context.shard().zone);
-        let mut forwarded = BTreeSet::new();
-        for change in &frame.changes {
-            let Some(stored) = change.event.stored() else { continue };
-            if stored.table == RETENTION_TABLE {
-                forwarded.insert(stored.tenant.clone());
-            } else if stored.key == RETENTION_KEY
-                && shared.context.world.zone_table_id(zone) == Some(change.conversation)
-                && let Ok(tenant) =
-                    serde_json::from_slice(stored.value.as_deref().unwrap_or_default())
-            {
-                self.runs.wake(&tenant, |job| job.table == RETENTION_TABLE);
-            } else {
-                self.runs.wake(&stored.tenant, |job| job.watches(&stored.table));
-            }
+        for stored in frame.changes.iter().filter_map(|change| change.event.stored()) {
+            self.runs.wake(&stored.tenant, |job| job.watches(&stored.table));
         }
-        if forwarded.is_empty() {
-            return Ok(Done::Now);
-        }
-        Ok(Done::When(Box::pin(forward(shared.clone(), zone, forwarded))))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_job_waits_for_the_reload_that_adds_its_tenant() {
-        let (mut world, updated) = (World::default_world(), World::default_world());
-        world.tenants.remove(0);
-        let added = &updated.tenants[0];
-        let mut waiting = std::pin::pin!(wait_for_tenant(&world, &added.id));
-        assert!(tokio::time::timeout(Duration::from_secs(600), &mut waiting).await.is_err());
-        world.reload_tenants(&updated);
-        waiting.await;
+        Ok(Done::Now)
     }
 }

@@ -100,7 +100,7 @@ pub(crate) struct Shared {
     holds: holds::State,
     takeouts: takeout::Limits,
     purges: purge::Purges,
-    sweeps: retention::Sweeps,
+    visits: retention::Visits,
     signer: signing::Signer,
     restores: restores::Unchecked,
     unmirrored: ledger_mirror::Unmirrored,
@@ -124,7 +124,7 @@ impl Shared {
             holds: holds::State::default(),
             takeouts: takeout::Limits::default(),
             purges: purge::Purges::default(),
-            sweeps: retention::Sweeps::default(),
+            visits: retention::Visits::default(),
             signer: signing::Signer::default(),
             restores: restores::Unchecked::default(),
             unmirrored: ledger_mirror::Unmirrored::default(),
@@ -187,6 +187,8 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let service = service.consumer(move || decisions::Recorder::new(recording.clone()));
     let checking = shared.clone();
     let service = service.consumer(move || erasure::LateMentions(checking.clone()));
+    let indexing = shared.clone();
+    let service = service.consumer(move || retention::Indexer::new(indexing.clone()));
     let copying = shared.clone();
     let service = service.consumer(move || holds::consumer::Copier::new(copying.clone()));
     Ok(service.consumer(move || JobConsumer::new(shared.clone(), JOBS)))
@@ -200,6 +202,7 @@ pub fn start_for_simulation(context: ServiceContext, storage: &Arc<objects::Stor
         .map(|scope| archive::Archives::with_storage(&context, storage, scope));
     let shared = Shared::new(context, Config::default(), archives, ledgers);
     startup::start(&shared);
-    let service = Service::new().handler(api::Api(shared.clone()));
+    let (service, indexing) = (Service::new().handler(api::Api(shared.clone())), shared.clone());
+    let service = service.consumer(move || retention::Indexer::new(indexing.clone()));
     service.consumer(move || JobConsumer::new(shared.clone(), &[erasure::JOB, retention::JOB]))
 }

@@ -1,7 +1,7 @@
 //! A tenant's retention policy: its API, its grace period, and the [sweep] that enforces it.
 
+mod index;
 mod policy;
-mod scan;
 mod sweep;
 
 use std::sync::Arc;
@@ -15,16 +15,17 @@ use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};
 
+pub(crate) use self::index::Indexer;
 use self::policy::Policy;
-pub(crate) use self::scan::Sweeps;
-pub(crate) use self::sweep::{Expiry, repeat_expiry};
+pub(crate) use self::sweep::{Expiry, Visits, repeat_expiry};
 use crate::Shared;
-use crate::jobs::{Job, RETENTION_TABLE as TABLE};
+use crate::jobs::{Job, Outcome};
 
+const TABLE: &str = "retention";
 const KEY: &str = "policy";
 
 pub(crate) const JOB: Job =
-    Job { table: TABLE, run: |shared, tenant| Box::pin(sweep::run(shared, tenant)) };
+    Job { table: TABLE, run: |shared, tenant| Box::pin(publish(shared, tenant)) };
 
 /// The retention policy that was set last.
 #[derive(Serialize)]
@@ -62,6 +63,11 @@ struct Unaudited {
 impl Schedule {
     async fn load(shared: &Shared, tenant: &TenantId) -> Result<Self, Refusal> {
         Ok(shared.context.table(tenant, TABLE).get(KEY).await?.unwrap_or_default())
+    }
+
+    /// Returns whether any message expires once the grace period has ended.
+    fn has_limit(&self) -> bool {
+        !self.policy.keeps_unlisted() || self.policy.conversations.values().any(Option::is_some)
     }
 
     fn in_force(&self, now_ms: u64) -> Policy {
@@ -123,6 +129,21 @@ impl Schedule {
     }
 }
 
+/// Completes an interrupted request, and starts the sweeps.
+async fn publish(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
+    crate::restores::replayed(&shared, &tenant).await?;
+    let schedule = Schedule::load(&shared, &tenant).await?;
+    if !schedule.unaudited.is_empty() {
+        schedule.record(&shared, &tenant).await?;
+    }
+    Box::pin(schedule.audit(&shared, &tenant)).await?;
+    if schedule.has_limit() {
+        let version = (schedule.requested_ms, schedule.effective_ms);
+        index::announce(&shared.context, &tenant, version).await?;
+    }
+    Ok(None)
+}
+
 pub(crate) async fn call(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let tenant = call.actor()?.tenant;
     call.require(Action::SetRetention)?;
@@ -147,7 +168,7 @@ async fn set(shared: &Shared, mut call: Call) -> Result<Schedule, Refusal> {
     let table = context.table(&actor.tenant, TABLE);
     let schedule = table.update(KEY, replace).await?.unwrap_or_default();
     schedule.record(shared, &actor.tenant).await?;
-    // The job retries a failure, but it may be busy with a long sweep.
+    // The job retries a failure.
     let _ = Box::pin(schedule.audit(shared, &actor.tenant)).await;
     Ok(schedule)
 }

@@ -21,6 +21,7 @@ pub(super) const CONSUMERS: &[&str] = &[
     "moderation-successions",
     "notes",
     "push",
+    "push-retention",
     "push-retries",
 ];
 pub(super) const EDGE_POOLS: &[&str] =

@@ -10,14 +10,17 @@ use conversation::projection::{ChangeEntry, FloorRow, Partition};
 use futures_util::future::{try_join_all, try_join3};
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
+use service::pools::FairSemaphore;
 use store::{Store, StoreError};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::change::Recorded;
 use wire::command::{Actor, Answer, MeshCommand, Refusal};
-use wire::{ConversationId, Durability, Epoch, ErrorCode, Position, ShardId, TenantId, UserId};
+use wire::{
+    ConversationId, Durability, Epoch, ErrorCode, Part, Position, ShardId, TenantId, UserId,
+};
 
-use super::scan::{Chats, tenant_of_chat};
+use super::index::{self, Slice};
 use super::{Policy, Schedule};
 use crate::jobs::{self, Outcome};
 use crate::mutants;
@@ -37,47 +40,54 @@ const OWNER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum delay before a sweep that skipped conversations is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
-    let Some(tenancy) = shared.context.world.tenancy(&tenant) else { return Ok(None) };
+/// Limits the conversations that a node sweeps concurrently. Further ones wait, and tenants take
+/// turns.
+pub(crate) struct Visits(FairSemaphore<TenantId, ()>);
+
+impl Default for Visits {
+    fn default() -> Self {
+        Self(FairSemaphore::new(256))
+    }
+}
+
+pub(super) async fn run(shared: Arc<Shared>, slice: Slice) -> Outcome {
+    let (context, tenant) = (&shared.context, slice.tenant.clone());
+    let Some(tenancy) = context.world.tenancy(&tenant) else { return Ok(None) };
     let is_restored = restores::replayed(&shared, &tenant).await?;
     let started = Instant::now();
     let schedule = Schedule::load(&shared, &tenant).await?;
-    if !schedule.unaudited.is_empty() {
-        // The request may have been interrupted.
-        schedule.record(&shared, &tenant).await?;
-    }
-    Box::pin(schedule.audit(&shared, &tenant)).await?;
-    let Policy { conversations, .. } = &schedule.policy;
-    if schedule.policy.keeps_unlisted() && conversations.values().all(Option::is_none) {
+    if !schedule.has_limit() {
         return Ok(None);
     }
     let now_ms = unix_ms();
     let policy = schedule.in_force(now_ms);
-    let is_scanned = !policy.keeps_unlisted();
-    let Chats { ids, mut failure } = if policy.keeps_unlisted() {
-        Chats { ids: policy.conversations.keys().copied().collect(), failure: None }
-    } else {
-        shared.sweeps.chats(&shared.context, tenancy.zone, &tenant).await?
-    };
+    let is_indexed = !policy.keeps_unlisted();
     let has_lost_rows = is_restored && has_lost_rows(&shared, &tenant).await?;
     let sweep = Sweep {
         shared: &shared,
         tenant,
         policy,
-        is_scanned,
+        is_indexed,
         has_lost_rows,
         repeated: None,
         unavailable: Mutex::default(),
     };
-    let mut results =
-        stream::iter(ids).map(|id| Box::pin(sweep.visit(id))).buffer_unordered(CONCURRENCY);
-    while let Some(result) = results.next().await {
-        // The conversation may have been erased.
-        failure = failure.or(result.err().filter(|error| error.code != ErrorCode::NotFound));
+    let mut failure = None;
+    if is_indexed {
+        Box::pin(index::until_complete(context, tenancy.zone)).await?;
+        let mut parts = vec![Part::ROOT];
+        while let Some(part) = parts.pop() {
+            let ids = Box::pin(slice.read_part(context, part, &mut parts)).await?;
+            failure = failure.or(sweep.visit_all(ids).await);
+        }
+    } else {
+        let mut ids: Vec<_> = sweep.policy.conversations.keys().copied().collect();
+        ids.retain(|id| Slice::of(context, &slice.tenant, *id) == slice);
+        failure = sweep.visit_all(ids).await;
     }
     // The other half of `sweep_s` is the time that a sweep may take.
     let interval = Duration::from_secs(tenancy.sweep_s.into()) / 2;
-    let mut delay = next_delay(interval, started.elapsed(), unix_ms());
+    let mut delay = interval.saturating_sub(started.elapsed()).max(interval / 4);
     if now_ms < schedule.effective_ms {
         delay = delay.min(Duration::from_millis(schedule.effective_ms.saturating_sub(unix_ms())));
     }
@@ -86,14 +96,6 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
         delay = delay.min(RETRY_DELAY);
     }
     Ok(Some(delay))
-}
-
-/// Sweeps start at multiples of their interval, so that they share a scan. A pause of a quarter
-/// interval takes precedence.
-fn next_delay(interval: Duration, elapsed: Duration, now_ms: u64) -> Duration {
-    let interval_ms = (interval.as_millis() as u64).max(1);
-    let aligned = Duration::from_millis(interval_ms - now_ms % interval_ms);
-    aligned.min(interval.saturating_sub(elapsed)).max(interval / 4)
 }
 
 /// An expiry from the ledger, with the epoch and the time of its change.
@@ -121,7 +123,7 @@ pub(crate) async fn repeat_expiry(
         shared,
         tenant: tenant.clone(),
         policy,
-        is_scanned: false,
+        is_indexed: false,
         has_lost_rows: has_lost_rows(shared, tenant).await?,
         repeated: Some(expiry),
         unavailable: Mutex::default(),
@@ -139,8 +141,8 @@ struct Sweep<'a> {
     tenant: TenantId,
     /// The policy that was in force at the start.
     policy: Policy,
-    /// Whether the conversations come from a scan, which has checked their tenant.
-    is_scanned: bool,
+    /// Whether the conversations come from the index, so that their tenant is known.
+    is_indexed: bool,
     /// Whether a missing message may be lost, and not merely late.
     has_lost_rows: bool,
     /// Limits the sweep to the messages of an earlier expiry.
@@ -161,14 +163,29 @@ struct Batch {
 }
 
 impl Sweep<'_> {
+    /// Returns the first failure.
+    async fn visit_all(&self, ids: Vec<ConversationId>) -> Option<Refusal> {
+        let mut results =
+            stream::iter(ids).map(|id| Box::pin(self.visit(id))).buffer_unordered(CONCURRENCY);
+        let mut failure = None;
+        while let Some(result) = results.next().await {
+            // The conversation may have been erased.
+            failure = failure.or(result.err().filter(|error| error.code != ErrorCode::NotFound));
+        }
+        failure
+    }
+
     async fn visit(&self, id: ConversationId) -> Result<(), Refusal> {
         let store = &self.shared.context.store;
-        let _permit = self.shared.sweeps.visits.acquire(self.tenant.clone(), ()).await;
+        let _permit = self.shared.visits.0.acquire(self.tenant.clone(), ()).await;
         if self.unavailable.lock().contains(&id.shard) {
             return Ok(());
         }
-        if !self.is_scanned && tenant_of_chat(store, id).await?.as_ref() != Some(&self.tenant) {
-            return Ok(());
+        if !self.is_indexed {
+            let tenant = service::stored_tenant(&**store, id, async { Ok(store.clone()) });
+            if Box::pin(tenant).await.map_err(unreadable)?.as_ref() != Some(&self.tenant) {
+                return Ok(());
+            }
         }
         let floor = store.first_seq(id).await.map_err(unreadable)?;
         let mut from = self.committed_floor(id, floor).await?;
@@ -362,22 +379,4 @@ fn is_due(policy: &Policy, sent: &Recorded, now_ms: u64) -> bool {
 
 fn postponed(reason: &str) -> Refusal {
     Refusal::new(ErrorCode::HomeUnavailable, reason)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sweeps_are_aligned_but_pause_for_a_quarter_interval() {
-        let seconds = Duration::from_secs;
-        for (elapsed_s, now_s, delay_s) in
-            [(1, 140, 60), (1, 199, 25), (70, 110, 30), (300, 110, 25)]
-        {
-            assert_eq!(
-                next_delay(seconds(100), seconds(elapsed_s), now_s * 1_000),
-                seconds(delay_s)
-            );
-        }
-    }
 }
