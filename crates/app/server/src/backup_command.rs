@@ -81,6 +81,10 @@ pub struct Create {
     /// drill. The changes of that copy are abandoned
     #[arg(long, value_name = "ID")]
     supersede: Option<String>,
+    /// For a zone that is too large to copy, run this shell command to take a snapshot of the
+    /// database that is named $HEARTH_BACKUP_ID. The backup then has neither rows nor files
+    #[arg(long, value_name = "COMMAND", requires_all = ["config", "zone"])]
+    snapshot_command: Option<String>,
     #[command(flatten)]
     mesh: Mesh,
     /// Print one JSON object per zone
@@ -241,12 +245,13 @@ impl Create {
             );
             zones = vec![zone.clone()];
         }
-        let extend = (!self.full).then_some(check(self.quick));
+        let extend = (!self.full && self.snapshot_command.is_none()).then_some(check(self.quick));
         let options = CreateOptions {
             id: backup::new_id(),
             zones,
             extend,
             supersede: self.supersede.clone(),
+            snapshot_command: self.snapshot_command.clone(),
             ..CreateOptions::default()
         };
         let mut failures = Vec::new();
@@ -299,6 +304,7 @@ async fn drill(options: Inspect) -> anyhow::Result<()> {
     let started = Instant::now();
     let chosen = Box::pin(options.selection.open(Check::Checksums)).await?;
     ensure_complete(&chosen).await?;
+    ensure_self_contained(&chosen)?;
     Box::pin(drill::run(&chosen, started, options.selection.source.json)).await
 }
 
@@ -306,6 +312,14 @@ async fn ensure_complete(backups: &[Backup]) -> anyhow::Result<()> {
     for backup in backups {
         backup.ensure_complete().await?;
     }
+    Ok(())
+}
+
+fn ensure_self_contained(backups: &[Backup]) -> anyhow::Result<()> {
+    ensure!(
+        !backups.iter().any(Backup::needs_database_snapshot),
+        "the rows of this backup are in a database snapshot, so only `restore --config` can use it"
+    );
     Ok(())
 }
 
@@ -337,6 +351,7 @@ async fn restore(options: Restore) -> anyhow::Result<()> {
         let deployment = Box::pin(Deployment::connect(file)).await?;
         Box::pin(deployment.restore(&chosen, &options)).await?
     } else {
+        ensure_self_contained(&chosen)?;
         let services = Services::read(mesh.services.as_deref())?;
         let dir = mesh.data.path()?;
         Box::pin(backups::restore(&dir, services, &chosen, &options, async |_, _| Ok(()))).await?

@@ -9,7 +9,7 @@ use compliance::backup_owner::Identity;
 use compliance::clock::Reading;
 use store::{Store, StoreError};
 use tasks::clock;
-use wire::Position;
+use wire::{Position, ShardId};
 
 use crate::cut::{self, LogChanged, ShardCut};
 use crate::files::Copier;
@@ -17,9 +17,10 @@ use crate::inventory::Inventory;
 use crate::logs::{self, Start};
 use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
 use crate::options::CreateOptions;
-use crate::progress::Progress;
+use crate::progress::{self, Progress};
 use crate::repository::{LATEST, PROGRESS, Repository, is_outage};
 use crate::segment::{Check, Writer};
+use crate::snapshot::DatabaseSnapshot;
 use crate::zone::ZoneAccess;
 use crate::{decisions, fork, owner, rollback, status};
 
@@ -84,7 +85,9 @@ pub async fn create(
         let is_discarded =
             Box::pin(discard(repository, &options.id, &error)).await.unwrap_or(false);
         let has_changed = error.is::<LogChanged>() || error.is::<ColdHistoryChanged>();
-        if !is_discarded || !has_changed || attempts == ATTEMPTS_MAX {
+        // The name of a database snapshot cannot be used twice.
+        let is_last = attempts == ATTEMPTS_MAX || options.snapshot_command.is_some();
+        if !is_discarded || !has_changed || is_last {
             return Err(error);
         }
         pauses_purges |= error.is::<ColdHistoryChanged>();
@@ -182,6 +185,7 @@ async fn find_parent(
     let age = Duration::from_millis(now_ms.abs_diff(newest.manifest().base_ms));
     let is_usable = age < CHAIN_AGE_MAX.min(zone.zone.backups_kept / 2)
         && newest.chain.len() < CHAIN_LENGTH_MAX
+        && !newest.needs_database_snapshot()
         && newest.manifest().cold_revision == zone.cold_revision().await?
         && status::is_source_of(zone, &newest).await?;
     Ok(is_usable.then_some(newest))
@@ -236,14 +240,21 @@ impl Attempt<'_> {
         // Most files are copied first, so that the pass after the cut follows it closely.
         let mut files = Copier::new(repository, id, parent).await?;
         let mut check = Check::Sizes;
-        let (mut starts, saved) = match parent {
-            Some(parent) => {
+        let (mut starts, saved) = match (parent, &options.snapshot_command) {
+            (Some(parent), _) => {
                 files.sync(zone, &*unlocked, u64::MAX, None).await?;
                 let shards = parent.state().await?.shards.into_iter();
                 let starts = shards.map(|state| (state.shard, Start::Parent(Box::new(state))));
                 (starts.collect::<HashMap<_, _>>(), parent.settings().await?)
             }
-            None => {
+            (None, Some(command)) => {
+                manifest.base_ms = clock::unix_ms();
+                let marks = progress::projected_marks(zone).await?;
+                let snapshot = DatabaseSnapshot::take(zone, &*unlocked, command, id);
+                manifest.database_snapshot = Some(Box::pin(snapshot).await?);
+                (Start::after_scan(marks), Settings::new())
+            }
+            (None, None) => {
                 let mut progress = Box::pin(Progress::open(zone, repository, id)).await?;
                 if progress.has_segments() {
                     check = Check::Checksums;
@@ -252,26 +263,15 @@ impl Attempt<'_> {
                 files.sync(zone, &*unlocked, u64::MAX, Some(&mut progress)).await?;
                 manifest.rows = Box::pin(progress.copy_rows(zone, repository)).await?;
                 manifest.base_ms = progress.base_ms;
-                let starts =
-                    progress.marks.into_iter().map(|(shard, at)| (shard, Start::Scanned(at)));
-                (starts.collect(), Settings::new())
+                (Start::after_scan(progress.marks), Settings::new())
             }
         };
-        let positions = starts.iter().map(|(shard, start)| (*shard, start.position())).collect();
-        let mut inventory = Inventory::new(self.writer("inventory"), positions, &zone.zone);
-        match parent {
-            Some(parent) => inventory.read_parent(parent).await?,
-            None => Box::pin(inventory.read_tables(zone, &unlocked)).await?,
-        }
-        let mut cut = Box::pin(self.cut(&unlocked, &mut files, &mut inventory)).await?;
-        if !files.has_all(&inventory) {
-            // A file that was deleted just after that cut is not part of a later one.
-            cut = Box::pin(self.cut(&unlocked, &mut files, &mut inventory)).await?;
-        }
+        let (created_ms, cuts) = if manifest.database_snapshot.is_some() {
+            Box::pin(cut::find(zone, &unlocked)).await?
+        } else {
+            Box::pin(self.cut_with_files(&unlocked, files, &starts, &mut manifest)).await?
+        };
         ensure!(zone.cold_revision().await? == manifest.cold_revision, ColdHistoryChanged);
-        let (created_ms, cuts) = cut;
-        files.finish(&inventory, &mut manifest).await?;
-        manifest.inventory = inventory.finish().await?;
         manifest.created_ms = created_ms;
         if options.is_snapshot {
             manifest.snapshot_ms = Some(Box::pin(cut::newest_frame_ms(&unlocked, &cuts)).await?);
@@ -307,6 +307,31 @@ impl Attempt<'_> {
         }
         // A concurrent prune may have removed a part of the chain.
         Backup::open(repository, Some(id), check).await
+    }
+
+    /// Finds a cut of which the backup has the files, and adds them to the manifest. Also returns
+    /// its time.
+    async fn cut_with_files(
+        &self,
+        unlocked: &Arc<dyn Store>,
+        mut files: Copier<'_>,
+        starts: &HashMap<ShardId, Start>,
+        manifest: &mut Manifest,
+    ) -> anyhow::Result<(u64, Vec<ShardCut>)> {
+        let positions = starts.iter().map(|(shard, start)| (*shard, start.position())).collect();
+        let mut inventory = Inventory::new(self.writer("inventory"), positions, &self.zone.zone);
+        match self.parent {
+            Some(parent) => inventory.read_parent(parent).await?,
+            None => Box::pin(inventory.read_tables(self.zone, unlocked)).await?,
+        }
+        let mut cut = Box::pin(self.cut(unlocked, &mut files, &mut inventory)).await?;
+        if !files.has_all(&inventory) {
+            // A file that was deleted just after that cut is not part of a later one.
+            cut = Box::pin(self.cut(unlocked, &mut files, &mut inventory)).await?;
+        }
+        files.finish(&inventory, manifest).await?;
+        manifest.inventory = inventory.finish().await?;
+        Ok(cut)
     }
 
     /// Finds a cut, and brings the files and the inventory up to it. Also returns its time.

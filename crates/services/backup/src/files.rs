@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
+use compliance::decisions::OVERLAP_MS;
 use data_encoding::HEXLOWER;
 use futures_util::{TryStreamExt as _, stream};
 use media::inventory::Headers;
@@ -350,17 +351,26 @@ pub(crate) async fn restore(
         while chunks.try_next().await?.is_some() {}
     }
     for place in places {
-        mark_orphans(place, &index).await?;
+        mark_orphans(place, backup, &index).await?;
     }
     Ok(())
 }
 
 /// Makes the media service remove the uploads that followed the backup, which no erasure would find.
 /// The compliance service needs no marker for its objects.
-async fn mark_orphans(place: &Place, index: &Index) -> anyhow::Result<()> {
+async fn mark_orphans(place: &Place, backup: &Backup, index: &Index) -> anyhow::Result<()> {
+    let may_be_later = |object: &ObjectMeta| {
+        if backup.needs_database_snapshot() {
+            object.last_modified.timestamp_millis().unsigned_abs() + OVERLAP_MS
+                >= backup.manifest().base_ms
+        } else {
+            !index.contains_key(&name_of(&place.name, object.location.as_ref()))
+        }
+    };
     for prefix in &place.prefixes {
-        for object in place.storage.list(prefix).await? {
-            if !index.contains_key(&name_of(&place.name, object.location.as_ref()))
+        let mut objects = place.storage.objects.list(Some(prefix));
+        while let Some(object) = objects.try_next().await? {
+            if may_be_later(&object)
                 && let Some(marker) = media::due_marker(&object.location)
             {
                 place.storage.mark(&marker).await?;

@@ -17,6 +17,7 @@
 //! | `inventory` | tracks the files that a complete backup must have |
 //! | `progress` | scans the rows, and saves the checkpoints of a full backup |
 //! | `rows` | imports the rows into either store |
+//! | `snapshot` | leaves the rows of a large zone to a snapshot of the database |
 //! | `create`, `prune`, `restore`, `contents` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
 //! | `decisions` | mirrors, expires and restores the other decisions in the ledger |
@@ -42,6 +43,7 @@ mod restore;
 pub mod rollback;
 mod rows;
 mod segment;
+mod snapshot;
 pub mod status;
 mod zone;
 

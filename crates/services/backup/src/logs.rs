@@ -30,6 +30,10 @@ pub(crate) enum Start {
 }
 
 impl Start {
+    pub(crate) fn after_scan(marks: Vec<(ShardId, Position)>) -> HashMap<ShardId, Self> {
+        marks.into_iter().map(|(shard, at)| (shard, Self::Scanned(at))).collect()
+    }
+
     pub(crate) fn position(&self) -> Position {
         match self {
             Self::Scanned(mark) => *mark,

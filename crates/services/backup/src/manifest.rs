@@ -14,6 +14,7 @@ use wire::{Epoch, Era, Position, ShardId, Slot};
 
 use crate::repository::{BACKUPS, LATEST, Repository, is_outage};
 use crate::segment::{Check, Reader, Segment, checksum};
+use crate::snapshot::DatabaseSnapshot;
 
 /// The first line of a manifest has this prefix, the [`FORMAT`] and the checksum of the JSON that
 /// follows. Records are positional, so changing one of them requires a new format.
@@ -60,6 +61,9 @@ pub struct Manifest {
     pub warnings: Vec<String>,
     /// Describes data that is known to be missing, which makes the backup incomplete.
     pub missing: Vec<String>,
+    /// Takes the place of the rows and the files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) database_snapshot: Option<DatabaseSnapshot>,
     pub(crate) rows: Vec<Segment>,
     pub(crate) logs: Vec<Segment>,
     pub(crate) files: Vec<Segment>,
@@ -452,6 +456,12 @@ impl Backup {
         let folder = |url: &str| std::fs::canonicalize(url.strip_prefix("file://")?).ok();
         let is_same = origin == here || folder(origin).is_some_and(|it| folder(here) == Some(it));
         (!is_same).then_some(origin)
+    }
+
+    /// Returns whether the rows are in a snapshot of the database, and the files only in their buckets.
+    #[must_use]
+    pub fn needs_database_snapshot(&self) -> bool {
+        self.chain[0].database_snapshot.is_some()
     }
 
     /// Returns the URL from which the backup was opened.

@@ -36,6 +36,10 @@ pub struct CreateOptions {
     /// taken over from that copy.
     #[serde(default)]
     pub supersede: Option<String>,
+    /// A shell command that takes a snapshot of the database. The backup then has neither rows nor
+    /// files. It cannot be set through the control API.
+    #[serde(skip)]
+    pub snapshot_command: Option<String>,
 }
 
 #[derive(Debug, Default)]

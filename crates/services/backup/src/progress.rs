@@ -45,6 +45,14 @@ fn header(body: &[u8]) -> String {
     format!("{FORMAT} {}\n", checksum(body))
 }
 
+/// Returns the position up to which the rows reflect each shard's log.
+pub(crate) async fn projected_marks(zone: &ZoneAccess) -> anyhow::Result<Vec<(ShardId, Position)>> {
+    let shards = zone.shards();
+    let reads = stream::iter(&shards).map(|shard| cut::projected(&zone.raw, *shard, zone.region));
+    let marks: Vec<Position> = reads.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
+    Ok(shards.into_iter().zip(marks).collect())
+}
+
 impl Progress {
     /// Continues from the repository's checkpoint if that is usable, and otherwise starts anew.
     pub(crate) async fn open(
@@ -58,11 +66,7 @@ impl Progress {
             return Ok(Self { id: id.to_owned(), ..saved });
         }
         let base_ms = clock::unix_ms();
-        let shards = zone.shards();
-        let reads =
-            stream::iter(&shards).map(|shard| cut::projected(&zone.raw, *shard, zone.region));
-        let marks: Vec<Position> = reads.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
-        let marks: Vec<_> = shards.into_iter().zip(marks).collect();
+        let marks = projected_marks(zone).await?;
         // A class without projected frames needs no scan, because its logs are copied completely.
         let used = marks.iter().filter(|(_, mark)| mark.slot.0 > 0);
         let unscanned = used.map(|(shard, _)| shard.durability).collect();

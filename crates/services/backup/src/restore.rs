@@ -74,7 +74,7 @@ async fn pending_zones<'a>(
         let (state, context) = (backup.state().await?, || format!("zone {}", zone.zone.name));
         check_match(zone, backup, &state).with_context(context)?;
         match status::restore_phase(zone, backup).await? {
-            None => check_empty(zone, options).await.with_context(context)?,
+            None => check_empty(zone, backup, options).await.with_context(context)?,
             Some(Phase::Started) => {}
             Some(Phase::Finished) => continue,
         }
@@ -97,13 +97,20 @@ fn check_match(zone: &ZoneAccess, backup: &Backup, state: &State) -> anyhow::Res
     Ok(())
 }
 
-async fn check_empty(zone: &ZoneAccess, options: &RestoreOptions) -> anyhow::Result<()> {
+async fn check_empty(
+    zone: &ZoneAccess,
+    backup: &Backup,
+    options: &RestoreOptions,
+) -> anyhow::Result<()> {
     const NOT_EMPTY: &str = "the target is not empty, and a restore never overwrites data: use \
                              new keyspaces, and start no node before the restore has finished";
     let reads = stream::iter(zone.shards()).map(|shard| zone.raw.lease(shard));
     let leases: Vec<_> = reads.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;
     ensure!(leases.iter().all(|lease| lease.epoch.0 == 0), NOT_EMPTY);
     ensure!(zone.raw.key_record(zone.zone.id).await?.is_none(), NOT_EMPTY);
+    if let Some(snapshot) = &backup.chain[0].database_snapshot {
+        return snapshot.ensure_files_kept(zone).await;
+    }
     for class in [Durability::MultiRegion, Durability::Region] {
         let mut page = zone.bulk.export(class, None).await?;
         while page.rows.is_empty() && page.next.is_some() {
@@ -120,6 +127,9 @@ async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Resu
         zone.raw.swap_key_record(zone.zone.id, None, record).await?;
     }
     let unlocked = zone.unlocked().await?;
+    if let Some(snapshot) = &backup.chain[0].database_snapshot {
+        Box::pin(snapshot.ensure_loaded(&*unlocked, &backup.chain[0].id)).await?;
+    }
     let has_hashed_keys = Box::pin(rows::import(zone, backup)).await?;
     logs::replay(zone, &unlocked, backup, &state.shards).await?;
     let headers = inventory::headers(backup).await?;

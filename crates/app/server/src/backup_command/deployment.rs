@@ -50,6 +50,11 @@ impl Deployment {
         let warning = "apart from its world, the configuration files, certificates and keys of a \
                        deployment are not included: keep copies elsewhere";
         warnings.push(warning.to_owned());
+        if request.options.snapshot_command.is_some() {
+            let warning = "its rows are in a database snapshot, which Hearth neither verifies nor \
+                           deletes, and its files are only in their buckets";
+            warnings.push(warning.to_owned());
+        }
         let settings = Settings::from([(WORLD.to_owned(), self.world_file.clone().into())]);
         request.execute(&zone, warnings, &settings).await
     }
