@@ -77,6 +77,7 @@ struct Running {
     shards: Ownership,
     failover: Failover,
     followers: Followers,
+    heads: Heads,
     draining: watch::Sender<bool>,
     stepped_down: watch::Receiver<Option<ShardId>>,
     tasks: Tasks,
@@ -148,7 +149,7 @@ impl Core {
             store: store.clone(),
             standby,
             replica,
-            announcer: heads.announcer,
+            heads: heads.clone(),
             relays: Relays::new(mesh.clone(), limits.clone(), tasks.clone()),
             limits,
             tasks: tasks.clone(),
@@ -164,6 +165,7 @@ impl Core {
                 shards,
                 failover,
                 followers,
+                heads,
                 draining,
                 stepped_down,
                 tasks,
@@ -180,6 +182,12 @@ impl Core {
             shards: self.running.shards.progress.iter().map(|progress| progress.status()).collect(),
             followers: self.running.followers.status(),
         }
+    }
+
+    /// Counts the conversations whose heads the core remembers for its region.
+    #[must_use]
+    pub fn remembered_heads(&self) -> usize {
+        self.running.heads.entries()
     }
 
     /// Moves a conversation to a shard whose home region is `to`. Resolves when the conversation is

@@ -1,31 +1,35 @@
 //! Lets a core determine, without a cross-region request, whether its region's rows are current.
 //!
-//! Every core subscribes to the [`announcer`] of each core that shares a zone with it, itself
-//! included. An announcement is sent when a frame is appended, so with multi-region durability it
-//! normally arrives everywhere before the acknowledgement is even sent. The rules are in
-//! [`conversation::known_heads`].
+//! In each region, one core is the [replica](topology::placement::voter) of the conversations whose
+//! IDs name a shard, which is their *origin*. It subscribes to their heads at the [`announcer`] of
+//! each core that shares a zone with it, itself included. An announcement is sent when a frame is
+//! appended, so with multi-region durability it normally arrives everywhere before the
+//! acknowledgement is even sent. The rules are in [`conversation::known_heads`].
 
 pub(crate) mod announcer;
 mod lines;
-mod order;
+pub(crate) mod lookup;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::known_heads::{KnownHead, KnownHeads, Tick};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use lru::LruCache;
 use mesh::Mesh;
 use parking_lot::Mutex;
-use store::Store;
+use store::{InboxLine, Store};
 use tasks::Tasks;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use topology::World;
+use topology::placement::{self, LiveNodes};
 use wire::stream::{Announcement, Purpose, ToReplica};
-use wire::{ConversationId, ConversationKind, NodeId, NodeRole, ShardId};
+use wire::{ConversationId, NodeId, NodeRole, ShardId, UserId};
 
 use self::announcer::Announcer;
+use crate::mutants;
 
 /// A subscription that is silent for this long is considered lost. This bounds how stale a local
 /// read can be at the start of a partition.
@@ -54,10 +58,16 @@ struct Shared {
     local: Arc<dyn Store>,
     started: Instant,
     state: Mutex<State>,
+    /// The last lines that badges have found without unread messages.
+    read_lines: Mutex<LruCache<(ConversationId, UserId), InboxLine>>,
 }
 
 #[derive(Default)]
 struct State {
+    /// This region's replica for each origin.
+    replicas: HashMap<ShardId, NodeId>,
+    /// The origins of this core. All runs in `known` began after it last changed.
+    origins: BTreeSet<ShardId>,
     known: KnownHeads,
     /// When the last frame of each open subscription arrived.
     heard: BTreeMap<NodeId, Instant>,
@@ -103,7 +113,8 @@ impl Heads {
         tasks: &Tasks,
     ) -> Self {
         let (local, started, state) = (store.local(), Instant::now(), Mutex::default());
-        let shared = Arc::new(Shared { world, mesh, store, local, started, state });
+        let read_lines = Mutex::new(LruCache::sparse(lines::CACHED_LINES_MAX));
+        let shared = Arc::new(Shared { world, mesh, store, local, started, state, read_lines });
         tasks.spawn_until_stop("heads", subscribe_to_all(shared.clone()));
         Self { announcer: Announcer::new(), shared }
     }
@@ -113,13 +124,7 @@ impl Heads {
     /// `shard` is where the conversation is expected if its head is unknown.
     pub(crate) async fn catch_up(&self, id: &ConversationId, shard: ShardId) {
         let shard = self.shared.state.lock().known.get(id).map_or(shard, |head| head.shard);
-        // An inbox shows the conversations of all shards.
-        self.wait_for_batches((id.kind != ConversationKind::User).then_some(shard)).await;
-    }
-
-    /// Like [`Self::catch_up`], for the conversations of all shards.
-    pub(crate) async fn catch_up_all(&self) {
-        self.wait_for_batches(None).await;
+        self.wait_for_batches(Some(shard)).await;
     }
 
     async fn wait_for_batches(&self, shard: Option<ShardId>) {
@@ -146,9 +151,15 @@ impl Heads {
         state.known.get(id).filter(|head| self.shared.is_covered(&state, &head.shard))
     }
 
-    /// Returns whether the announcements of a shard's owner are arriving.
-    pub(crate) fn covers(&self, shard: &ShardId) -> bool {
-        self.shared.is_covered(&self.shared.state.lock(), shard)
+    /// Returns whether the announcements of a conversation in this shard are arriving.
+    pub(crate) fn covers(&self, id: &ConversationId, shard: &ShardId) -> bool {
+        let state = self.shared.state.lock();
+        state.origins.contains(&id.shard) && self.shared.is_covered(&state, shard)
+    }
+
+    /// See [`KnownHeads::entries`].
+    pub(crate) fn entries(&self) -> usize {
+        self.shared.state.lock().known.entries()
     }
 
     /// See [`KnownHeads::now`].
@@ -163,13 +174,19 @@ impl Heads {
         vers: (u64, Option<u64>),
         started: Tick,
     ) -> Option<Tick> {
-        self.shared.state.lock().known.learn(place, vers, started)
+        let State { origins, known, .. } = &mut *self.shared.state.lock();
+        origins.contains(&place.0.shard).then(|| known.learn(place, vers, started))?
     }
 
     /// Returns whether the rows of this head may still be on their way to this region.
     pub(crate) fn is_arriving(&self, head: &KnownHead) -> bool {
-        let since = |ms| self.shared.started.elapsed().saturating_sub(Duration::from_millis(ms));
-        head.announced_ms.is_some_and(|ms| since(ms) < ARRIVAL_MAX)
+        self.arriving_ms(head) > 0
+    }
+
+    fn arriving_ms(&self, head: &KnownHead) -> u64 {
+        let deadline = head.announced_ms.map(|ms| Duration::from_millis(ms) + ARRIVAL_MAX);
+        let left = deadline.unwrap_or_default().saturating_sub(self.shared.started.elapsed());
+        left.as_millis() as u64
     }
 
     /// Returns the round-trip time to the most distant node.
@@ -202,11 +219,27 @@ impl Shared {
         members.nodes.keys().filter(is_source).chain([me]).cloned().collect()
     }
 
+    /// Places the replicas among this region's live cores. Returns whether this core's origins have
+    /// changed, in which case it must subscribe again.
+    fn place_replicas(&self) -> bool {
+        let me = self.mesh.node();
+        let live = LiveNodes::from_view(self.mesh.membership().borrow().draining_flags());
+        let mut shards = self.world.all_shards();
+        shards.retain(|shard| self.world.zones_of(me.region).any(|zone| zone.id == shard.zone));
+        let replica = |shard| placement::voter(&shard, me.region, &live).map(|core| (shard, core));
+        let replicas: HashMap<_, _> = shards.into_iter().filter_map(replica).collect();
+        let origins = replicas.iter().filter(|(_, core)| *core == me).map(|it| *it.0).collect();
+        let mut state = self.state.lock();
+        state.replicas = replicas;
+        std::mem::replace(&mut state.origins, origins) != state.origins
+    }
+
     /// Records the announcements of one core until the subscription is lost.
     async fn receive(&self, source: &NodeId) -> Option<()> {
         let channel = self.mesh.open(source, Purpose::Replica).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
-        sender.send(ToReplica::Subscribe.to_bytes()).await.ok()?;
+        let origins = Some(self.state.lock().origins.iter().copied().collect());
+        sender.send(ToReplica::Subscribe { origins }.to_bytes()).await.ok()?;
         let resume = Arc::new(Notify::new());
         loop {
             let bytes = tokio::select! {
@@ -224,7 +257,8 @@ impl Shared {
             };
             let mut state = self.state.lock();
             match announcement {
-                Announcement::Frame { shard, term, heads } if may_serve(&shard) => {
+                Announcement::Frame { shard, term, mut heads } if may_serve(&shard) => {
+                    heads.retain(|head| state.origins.contains(&head.conversation.shard));
                     let now_ms = u64::try_from(self.started.elapsed().as_millis()).ok()?;
                     state.known.on_frame(source, (shard, term), &heads, now_ms);
                 }
@@ -240,7 +274,9 @@ impl Shared {
                 }
                 Announcement::Batch { is_holding: false } => _ = state.held.remove(source),
                 Announcement::Unknown(unknown) if unknown.is_skippable() => {}
-                Announcement::Frame { .. } | Announcement::Unknown(_) => return None,
+                Announcement::Frame { .. }
+                | Announcement::Heads { .. }
+                | Announcement::Unknown(_) => return None,
             }
             state.heard.insert(source.clone(), Instant::now());
         }
@@ -257,8 +293,16 @@ impl Shared {
 /// Keeps one subscription to each source.
 async fn subscribe_to_all(shared: Arc<Shared>) {
     let mut membership = shared.mesh.membership();
+    shared.place_replicas();
     let (mut subscribed, mut subscriptions) = (BTreeSet::new(), FuturesUnordered::new());
     loop {
+        if membership.borrow_and_update().has_changed()
+            && shared.place_replicas()
+            && !mutants::is_active("new-origins-not-subscribed")
+        {
+            subscriptions.clear();
+            std::mem::take(&mut subscribed).iter().for_each(|source| shared.forget(source));
+        }
         for source in shared.sources() {
             if subscribed.insert(source.clone()) {
                 subscriptions.push(subscribe(shared.clone(), source));
@@ -271,6 +315,7 @@ async fn subscribe_to_all(shared: Arc<Shared>) {
                 if changed.is_err() {
                     return;
                 }
+                membership.mark_changed();
             }
         }
     }

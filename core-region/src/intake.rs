@@ -25,7 +25,7 @@ use wire::stream::Purpose;
 
 use self::stream::StreamKind;
 use crate::feed::relay::Relays;
-use crate::heads::announcer::Announcer;
+use crate::heads::Heads;
 use crate::limits::Limits;
 use crate::replication::replica::Replica;
 use crate::shard_table::{HandoffSenders, ShardTable};
@@ -41,7 +41,7 @@ pub(crate) struct Intake {
     pub(crate) relays: Relays,
     pub(crate) handoffs: HandoffSenders,
     pub(crate) replica: Replica,
-    pub(crate) announcer: Announcer,
+    pub(crate) heads: Heads,
     pub(crate) limits: Arc<Limits>,
     pub(crate) tasks: Tasks,
 }

@@ -60,6 +60,7 @@ mod query;
 mod queued;
 mod receipt_times;
 mod receipts;
+mod recent;
 mod relocation;
 mod requests;
 mod rights;

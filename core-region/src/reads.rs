@@ -98,26 +98,6 @@ pub(crate) enum Read {
     Receipts(Box<ReceiptsRead>),
 }
 
-impl Read {
-    fn uses_announced_heads(&self) -> bool {
-        match self {
-            Self::Heads { .. }
-            | Self::Recent(_)
-            | Self::Badges(_)
-            | Self::FollowedThreads(_)
-            | Self::Mentions(_) => true,
-            Self::History { .. }
-            | Self::Thread(_)
-            | Self::Reactors(_)
-            | Self::Changes { .. }
-            | Self::ChangesOf { .. }
-            | Self::Handshake(_)
-            | Self::Threads(_)
-            | Self::Receipts(_) => false,
-        }
-    }
-}
-
 /// Runs the reads of one shard, with bounded concurrency.
 #[derive(Clone)]
 pub(crate) struct Reads {
@@ -193,11 +173,6 @@ impl Reads {
                 is_stopped = waited.is_err();
                 if is_stopped {
                     return Err(unavailable());
-                }
-                if let Some(heads) = &pages.heads
-                    && read.uses_announced_heads()
-                {
-                    heads.catch_up_all().await;
                 }
                 let _turn = running.acquire(tenant, user).await;
                 pages.read(read).await
@@ -312,15 +287,7 @@ impl Pages {
     ) -> Result<Answer, StoreError> {
         let Page { from, to, has_more, first_seq, .. } = page;
         if from > to {
-            let (messages, notes) = (Vec::new(), Vec::new());
-            return Ok(Answer::History {
-                messages,
-                head_seq,
-                head_ver,
-                has_more,
-                notes,
-                first_seq,
-            });
+            return Ok(page.answer(Vec::new(), (head_seq, head_ver)));
         }
         let messages = retry_within(READ_TIMEOUT, || self.store.messages(conversation, from, to));
         let notes = async {
@@ -449,6 +416,13 @@ impl Page {
     /// Returns the seq of the oldest message, or `None` if the page is empty.
     pub(crate) fn first(self) -> Option<u64> {
         (self.from <= self.to).then_some(self.from)
+    }
+
+    /// Returns this page without annotations. `messages` must start at its first, and be small.
+    pub(crate) fn answer(self, mut messages: Vec<Recorded>, heads: (u64, u64)) -> Answer {
+        let (Self { from, to, has_more, first_seq, .. }, (head_seq, head_ver)) = (self, heads);
+        messages.truncate((to + 1).saturating_sub(from) as usize);
+        Answer::History { messages, head_seq, head_ver, has_more, notes: Vec::new(), first_seq }
     }
 
     /// Returns whether `messages` are the messages of this page without gaps, allowing for

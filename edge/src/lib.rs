@@ -18,7 +18,7 @@
 //! | `attachments`, `known_users`, `send_check` | checks that both `api` and `session` apply to commands |
 //! | `streaming` | forwards the drafts of streamed replies |
 //! | `backfill` | catches a session up from history |
-//! | `presence` | online status, and the regional presence hub |
+//! | `presence` | online status, and a presence hub |
 //! | `delivery` | fans changes and signals out to sessions, encoding each once |
 //! | `route` | links to shard owners, which survive takeovers and moves |
 //! | `auth` | token verification, identity providers, bots, erasures, suspensions, revocations, replay protection |
@@ -168,6 +168,12 @@ impl Edge {
     #[must_use]
     pub fn presence_counts(&self) -> [u64; 3] {
         self.shared.presences.counts()
+    }
+
+    /// Counts the users whose presence the edge keeps as their hub.
+    #[must_use]
+    pub fn hub_users(&self) -> usize {
+        self.shared.presences.hub_users()
     }
 
     /// Closes every HTTP connection after its next response, until [`Edge::undrain`]. A load balancer

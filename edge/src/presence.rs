@@ -1,5 +1,6 @@
-//! Online status. An edge owns the presence of its sessions. It publishes that to its region's
-//! presence hub, and subscribes there to the users that its sessions watch.
+//! Online status. An edge owns the presence of its sessions. Every edge is also the presence hub for
+//! a share of the users in its region. An edge publishes each user to their hub, and subscribes
+//! there to the users that its sessions watch.
 //!
 //! ```text
 //! session -> edge -> hub of its region -> hub of another region -> edge -> session
@@ -15,6 +16,7 @@ mod hub;
 mod idle;
 mod link;
 mod lookup;
+mod outgoing;
 mod placement;
 mod resume;
 mod watchers;
@@ -23,9 +25,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conversation::presence::devices::{self, PresenceUpdate};
 use conversation::presence::ended::EndedSessions;
-use conversation::presence::{Devices, Presence, Privacy, Subscription, TenantUser};
+use conversation::presence::{Devices, Presence, Privacy, TenantUser};
 use lru::LruCache;
 use mesh::Channel;
 use parking_lot::Mutex;
@@ -34,7 +35,6 @@ use telemetry::queue;
 use tokio::sync::Notify;
 use topology::World;
 use wire::command::{Actor, Refusal};
-use wire::stream::ToPresenceHub;
 use wire::{NodeId, RegionId, Subject, UserId};
 
 use crate::auth::erased::ErasedUsers;
@@ -44,12 +44,14 @@ use crate::env::Env;
 use crate::outbox::Bound;
 use crate::route::Route;
 use hub::HubService;
+use outgoing::Outgoing;
+use placement::Ring;
 use watchers::Watchers;
 
 pub(crate) struct Presences {
     state: Mutex<State>,
-    /// Notified when there is something to send to the hub.
-    wakeup: Arc<Notify>,
+    /// Notified when `devices` may have an earlier update.
+    wakeup: Notify,
     /// Notified when the presence of a watched user may have become known.
     answered: Notify,
     route: Arc<Route<Dispatcher>>,
@@ -63,12 +65,10 @@ pub(crate) struct Presences {
 struct State {
     devices: Devices,
     watchers: Watchers,
-    subscription: Subscription,
-    /// Updates that have not been sent to the hub yet.
-    unsent: VecDeque<PresenceUpdate>,
-    /// Whether all local users have been sent on the current stream.
-    has_sent_snapshot: bool,
-    has_stream: bool,
+    hubs: Outgoing,
+    /// The users who have moved to another hub, with their former one and the time at which to
+    /// withdraw them there. By then their watchers have moved too.
+    moved: VecDeque<(u64, NodeId, TenantUser)>,
     ended: EndedSessions,
     /// When each user last left an attended session, on the clock of [`Presences::now_ms`].
     attended_ms: LruCache<Subject, u64>,
@@ -84,22 +84,21 @@ impl Presences {
     pub(crate) fn start(route: &Arc<Route<Dispatcher>>, erased: Arc<ErasedUsers>) -> Arc<Self> {
         let Env { node, world, mesh, limits, tasks, .. } = &*route.env;
         let (rechecks, requested) = queue::channel("edge_presence_rechecks", lookup::RECHECKS_MAX);
+        let mut hubs = Outgoing::default();
+        hubs.set_ring(Ring::new(vec![node.clone()]));
         let state = State {
             devices: Devices::default(),
             watchers: Watchers::new(world.clone(), Bound::new(limits), rechecks),
-            subscription: Subscription::default(),
-            unsent: VecDeque::new(),
-            has_sent_snapshot: false,
-            has_stream: false,
+            hubs,
+            moved: VecDeque::new(),
             ended: EndedSessions::default(),
             attended_ms: LruCache::sparse(idle::USERS_MAX),
             resuming: HashMap::new(),
         };
         let hub = HubService::start(node.clone(), world.clone(), mesh.clone(), tasks);
-        let (state, wakeup) = (Mutex::new(state), Arc::<Notify>::default());
         let presences = Arc::new(Self {
-            state,
-            wakeup: wakeup.clone(),
+            state: Mutex::new(state),
+            wakeup: Notify::new(),
             answered: Notify::new(),
             route: route.clone(),
             hub,
@@ -108,8 +107,8 @@ impl Presences {
             world: world.clone(),
             region: node.region,
         });
-        let link = link::run(mesh.clone(), node.region, presences.clone(), wakeup);
-        tasks.spawn_until_stop("presence", link);
+        link::start(mesh, node.region, presences.clone(), tasks);
+        tasks.spawn_until_stop("presence", presences.clone().publish());
         tasks.spawn_until_stop("presence", presences.clone().run_rechecks(requested));
         presences
     }
@@ -118,7 +117,21 @@ impl Presences {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Serves a stream from an edge, possibly this one, that uses this edge as its hub.
+    /// Reports each update to its hub when it is due.
+    async fn publish(self: Arc<Self>) {
+        loop {
+            let now_ms = self.now_ms();
+            let due_ms = {
+                let State { devices, hubs, .. } = &mut *self.state.lock();
+                devices.take_due(now_ms).into_iter().for_each(|update| hubs.report(update));
+                devices.next_due_ms()
+            };
+            let delay = due_ms.map_or(Duration::MAX, |due| Duration::from_millis(due - now_ms));
+            _ = tokio::time::timeout(delay, self.wakeup.notified()).await;
+        }
+    }
+
+    /// Serves a stream from an edge, possibly this one, that uses this edge as a hub.
     pub(crate) async fn serve(&self, peer: NodeId, channel: Channel) {
         self.hub.clone().serve(peer, channel).await;
     }
@@ -126,6 +139,10 @@ impl Presences {
     /// See [`Devices::counts`].
     pub(crate) fn counts(&self) -> [u64; 3] {
         self.state.lock().devices.counts()
+    }
+
+    pub(crate) fn hub_users(&self) -> usize {
+        self.hub.user_count()
     }
 
     /// Records that a session has started.
@@ -180,8 +197,7 @@ impl Presences {
         let now_ms = self.now_ms();
         let mut state = self.state.lock();
         let new_users = state.watchers.watch(session, users, now_ms)?;
-        new_users.into_iter().for_each(|user| state.subscription.watch(user));
-        self.wakeup.notify_one();
+        new_users.into_iter().for_each(|user| state.hubs.watch(user));
         Ok(())
     }
 
@@ -193,8 +209,7 @@ impl Presences {
             return;
         }
         if let Some(user) = state.watchers.add_direct_peer(session, user, now_ms) {
-            state.subscription.watch(user);
-            self.wakeup.notify_one();
+            state.hubs.watch(user);
         }
     }
 
@@ -207,11 +222,10 @@ impl Presences {
         }
         for user in users {
             if let Some(user) = state.watchers.unwatch(session, user) {
-                state.subscription.unwatch(&user);
+                state.hubs.unwatch(&user);
             }
         }
         session.lower_watches(state.watchers.requested_by(session.number).len());
-        self.wakeup.notify_one();
     }
 
     /// Records that a session has ended.
@@ -227,7 +241,7 @@ impl Presences {
         self.track_idle(&mut state, session, Presence::UNKNOWN);
         state.devices.disconnect(&user, session.number, now);
         for user in state.watchers.end(session) {
-            state.subscription.unwatch(&user);
+            state.hubs.unwatch(&user);
         }
         self.wakeup.notify_one();
     }
@@ -238,9 +252,17 @@ impl Presences {
         let mut state = self.state.lock();
         state.watchers.tick(now_ms);
         state.ended.expire(now_ms);
+        while state.moved.front().is_some_and(|(due_ms, ..)| *due_ms <= now_ms)
+            && let Some((_, hub, user)) = state.moved.pop_front()
+        {
+            let has_returned = state.hubs.ring().hub_of(&user) == Some(&hub);
+            if !has_returned || state.devices.published(&user).is_none() {
+                state.hubs.report_to(&hub, (user, Presence::UNKNOWN, None));
+            }
+        }
         let sample = state.watchers.shown().take(accuracy::SAMPLE);
         accuracy::count(sample.map(|(user, shown, is_assumed)| {
-            let is_live = state.has_stream && !is_assumed;
+            let is_live = state.hubs.has_stream_for(user) && !is_assumed;
             accuracy::judge(shown, is_live, state.devices.published(user), now_ms)
         }));
         self.answered.notify_waiters();
@@ -252,49 +274,44 @@ impl Presences {
     }
 }
 
-/// The client of this region's hub.
+/// The client of this region's hubs.
 impl link::HubClient for Presences {
-    fn on_hub_lookup(&self, _has_hub: bool) {
-        self.state.lock().has_stream = false;
-    }
-
-    fn begin_stream(&self) {
-        let mut state = self.state.lock();
-        state.has_stream = true;
-        state.subscription.begin_stream();
-        state.unsent = state.devices.reported().collect();
-        state.has_sent_snapshot = false;
-    }
-
-    fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>> {
-        let now_ms = self.now_ms();
-        let mut state = self.state.lock();
-        let due = state.devices.take_due(now_ms);
-        state.unsent.extend(due);
-        let mut frames = Vec::new();
-        if !state.unsent.is_empty() || !state.has_sent_snapshot {
-            let is_all = !state.has_sent_snapshot;
-            frames.push(devices::next_report_frame(&mut state.unsent, is_all));
-            state.has_sent_snapshot |= state.unsent.is_empty();
+    fn on_ring(&self, ring: Ring) {
+        // The watches would be lost without a hub, and this edge is always one at least.
+        if ring.hubs.is_empty() {
+            return;
         }
-        frames.extend(state.subscription.next_frame());
-        if frames.is_empty() {
-            let due = state.devices.next_due_ms();
-            return Err(due.map(|due| Duration::from_millis(due.saturating_sub(now_ms))));
+        let due_ms = self.now_ms() + hub::RECONNECT_GRACE.as_millis() as u64;
+        let State { devices, hubs, moved, .. } = &mut *self.state.lock();
+        let previous = hubs.set_ring(ring);
+        for update in devices.reported() {
+            let former = previous.hub_of(&update.0);
+            if former != hubs.ring().hub_of(&update.0) {
+                moved.extend(former.map(|hub| (due_ms, hub.clone(), update.0.clone())));
+                hubs.report(update);
+            }
         }
-        Ok(frames)
     }
 
-    fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
+    fn begin_stream(&self, hub: &NodeId, writer: Arc<Notify>) {
+        let State { devices, hubs, .. } = &mut *self.state.lock();
+        hubs.begin_stream(hub, writer, devices.reported());
+    }
+
+    fn with_outgoing<T>(&self, access: impl FnOnce(&mut Outgoing) -> T) -> T {
+        access(&mut self.state.lock().hubs)
+    }
+
+    fn on_changed(&self, hub: &NodeId, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
         let mut state = self.state.lock();
-        let State { subscription, watchers, .. } = &mut *state;
+        let State { hubs, watchers, .. } = &mut *state;
         for (number, privacy) in privacy {
-            if let Some(user) = subscription.user(number).filter(|user| !self.is_erased(user)) {
+            if let Some(user) = hubs.user(hub, number).filter(|user| !self.is_erased(user)) {
                 watchers.set_privacy(user, privacy);
             }
         }
         for (number, presence) in users {
-            if let Some(user) = subscription.user(number) {
+            if let Some(user) = hubs.user(hub, number) {
                 // A hub may not know of the erasure yet.
                 let presence = if self.is_erased(user) { Presence::UNKNOWN } else { presence };
                 watchers.on_changed(user, presence);

@@ -136,8 +136,20 @@ pub fn voter(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<Node
     owner_in(&[region], shard, live)
 }
 
+/// Divides the numbers below `slots` among some nodes, and returns for each the index of its node.
+/// `nodes` must be sorted. The result is empty without nodes.
+#[must_use]
+pub fn spread(nodes: &[NodeId], slots: usize) -> Vec<usize> {
+    if nodes.len() == 1 {
+        return vec![0; slots];
+    }
+    let ring = ring(nodes.iter());
+    let index = |slot: usize| nodes.binary_search(&ring.get(&Key(&slot))?.node).ok();
+    (0..slots).filter_map(index).collect()
+}
+
 fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
-    ring(live.preferred(order).into_iter()).get(&Key(shard)).map(|point| point.core.clone())
+    ring(live.preferred(order).into_iter()).get(&Key(shard)).map(|point| point.node.clone())
 }
 
 /// Returns whether `me` may claim the shard. It must be the [`owner`]. Outside the home
@@ -284,7 +296,7 @@ fn build_ring(cores: &[NodeId]) -> Ring {
     ring.batch_add(
         cores
             .iter()
-            .flat_map(|core| (0..POINTS_PER_CORE).map(|n| Point { core: core.clone(), n }))
+            .flat_map(|core| (0..POINTS_PER_CORE).map(|n| Point { node: core.clone(), n }))
             .collect(),
     );
     ring
@@ -301,8 +313,8 @@ impl Rings {
         for region in order {
             let Some(ring) = self.0.get(region) else { continue };
             for point in ring.get_with_replicas(&Key(shard), ring.len()).unwrap_or_default() {
-                if !found.contains(&point.core) {
-                    found.push(point.core);
+                if !found.contains(&point.node) {
+                    found.push(point.node);
                 }
             }
         }
@@ -312,19 +324,19 @@ impl Rings {
 
 #[derive(Clone, Debug)]
 struct Point {
-    core: NodeId,
+    node: NodeId,
     n: u16,
 }
 
 impl Hash for Point {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write(format!("{}#{}", self.core, self.n).as_bytes());
+        state.write(format!("{}#{}", self.node, self.n).as_bytes());
     }
 }
 
-struct Key<'a>(&'a ShardId);
+struct Key<'a, T>(&'a T);
 
-impl Hash for Key<'_> {
+impl<T: ToString> Hash for Key<'_, T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write(self.0.to_string().as_bytes());
     }

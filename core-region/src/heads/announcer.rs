@@ -1,11 +1,11 @@
-//! Announces the frames of this core's shards to the subscribed cores.
+//! Announces the heads in this core's frames to the cores that have subscribed to their origins.
 //!
 //! A packet for each frame and core would cost a busy mesh more than the commits do, so a busy core
 //! sends batches. Reads [wait](super::Heads::catch_up) for the batch that is being held.
 //! A nearby subscriber can ask for a batch as quickly as it could wait for one, so its batches are
 //! paused until it has a read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,12 +32,16 @@ const LAG_MAX: usize = 1_024;
 /// Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Announcer {
-    frames: broadcast::Sender<(ShardId, Bytes)>,
-    terms: Arc<Mutex<Terms>>,
+    state: Arc<Mutex<State>>,
     started: Instant,
 }
 
-type Terms = BTreeMap<(ShardId, Epoch), TermProgress>;
+#[derive(Default)]
+struct State {
+    terms: BTreeMap<(ShardId, Epoch), TermProgress>,
+    /// The queues of the subscribers of each origin.
+    subscribers: BTreeMap<ShardId, Vec<broadcast::Sender<Bytes>>>,
+}
 
 struct TermProgress {
     /// The slot before which all frames have been announced.
@@ -73,11 +77,7 @@ pub(crate) struct TermAnnouncer {
 
 impl Announcer {
     pub(super) fn new() -> Self {
-        Self {
-            frames: broadcast::channel(LAG_MAX).0,
-            terms: Arc::default(),
-            started: Instant::now(),
-        }
+        Self { state: Arc::default(), started: Instant::now() }
     }
 
     /// Registers a term. All frames of earlier terms must be projected.
@@ -87,20 +87,23 @@ impl Announcer {
         projected: watch::Receiver<Slot>,
     ) -> TermAnnouncer {
         let announced = *projected.borrow();
-        self.terms.lock().insert(term, TermProgress { announced, projected });
+        self.state.lock().terms.insert(term, TermProgress { announced, projected });
         TermAnnouncer { announcer: self.clone(), term }
     }
 
-    /// Sends the announcements of the shards that the subscriber `may_see`, until the subscriber
-    /// disconnects or lags.
+    /// Sends the heads of some `origins` and the terms of the shards that the subscriber `may_see`,
+    /// until the subscriber disconnects or lags.
     pub(crate) async fn serve(
         &self,
         mut sender: Sender,
         mut receiver: Receiver,
         mesh: &Mesh,
+        origins: BTreeSet<ShardId>,
         may_see: impl Fn(&ShardId) -> bool,
     ) -> Option<()> {
-        let (mut frames, missed) = self.subscribe();
+        // The queue must stay open even if the subscriber has no origins.
+        let (queue, mut frames) = broadcast::channel(LAG_MAX);
+        let missed = self.subscribe(origins.into_iter().filter(&may_see), &queue);
         let mut heartbeats = mesh.timings().heartbeats(mesh.node(), sender.peer(), TERMS_INTERVAL);
         let origin = mesh.timings().origin.unwrap_or(self.started);
         let mut batching = Batching::new(origin, BATCH_INTERVAL);
@@ -122,7 +125,7 @@ impl Announcer {
             for _ in 0..frames.len() {
                 ready.push(frames.try_recv().ok()?);
             }
-            for (_, bytes) in ready.into_iter().filter(|(shard, _)| may_see(shard)) {
+            for bytes in ready {
                 batching.record();
                 sender.feed(bytes).await.ok()?;
             }
@@ -148,18 +151,23 @@ impl Announcer {
         }
     }
 
-    /// Returns a receiver of further frames, and for each term the slot before which the receiver
-    /// has missed them.
-    fn subscribe(&self) -> (broadcast::Receiver<(ShardId, Bytes)>, Missed) {
-        let terms = self.terms.lock();
-        let missed = terms.iter().map(|(term, progress)| (*term, progress.announced)).collect();
-        (self.frames.subscribe(), missed)
+    /// Queues the further frames of some origins. Returns for each term the slot before which the
+    /// subscriber has missed them.
+    fn subscribe(
+        &self,
+        origins: impl Iterator<Item = ShardId>,
+        queue: &broadcast::Sender<Bytes>,
+    ) -> Missed {
+        let State { terms, subscribers } = &mut *self.state.lock();
+        subscribers.values_mut().for_each(|queues| queues.retain(|it| it.receiver_count() > 0));
+        origins.for_each(|origin| subscribers.entry(origin).or_default().push(queue.clone()));
+        terms.iter().map(|(term, progress)| (*term, progress.announced)).collect()
     }
 
     /// Returns the terms whose missed frames are all projected.
     fn settled_terms(&self, missed: &Missed) -> Vec<(ShardId, Epoch)> {
-        let terms = self.terms.lock();
-        let settled = terms.iter().filter(|(term, progress)| {
+        let state = self.state.lock();
+        let settled = state.terms.iter().filter(|(term, progress)| {
             missed.get(*term).is_none_or(|before| *progress.projected.borrow() >= *before)
         });
         settled.map(|(term, _)| *term).collect()
@@ -171,24 +179,26 @@ type Missed = BTreeMap<(ShardId, Epoch), Slot>;
 impl TermAnnouncer {
     /// Announces a frame that is about to be appended. Never waits.
     pub(crate) fn announce(&self, frame: &LogFrame) {
-        let heads = heads_to_announce(&frame.changes);
-        if heads.is_empty() {
-            return;
-        }
+        let mut heads = heads_to_announce(&frame.changes);
+        heads.sort_by_key(|head| head.conversation.shard);
         let (shard, term) = self.term;
-        let bytes = Announcement::Frame { shard, term, heads }.to_bytes();
         // The lock is held while sending, so that a new subscriber either receives the frame or
         // knows that it has missed it.
-        if let Some(progress) = self.announcer.terms.lock().get_mut(&self.term) {
-            progress.announced = frame.slot.next();
-            // An error only means that nobody is subscribed.
-            let _ = self.announcer.frames.send((shard, bytes));
+        let State { terms, subscribers } = &mut *self.announcer.state.lock();
+        let Some(progress) = terms.get_mut(&self.term).filter(|_| !heads.is_empty()) else {
+            return;
+        };
+        progress.announced = frame.slot.next();
+        for heads in heads.chunk_by(|a, b| a.conversation.shard == b.conversation.shard) {
+            let Some(queues) = subscribers.get_mut(&heads[0].conversation.shard) else { continue };
+            let bytes = Announcement::Frame { shard, term, heads: heads.to_vec() }.to_bytes();
+            queues.retain(|queue| queue.send(bytes.clone()).is_ok());
         }
     }
 }
 
 impl Drop for TermAnnouncer {
     fn drop(&mut self) {
-        self.announcer.terms.lock().remove(&self.term);
+        self.announcer.state.lock().terms.remove(&self.term);
     }
 }

@@ -1,5 +1,5 @@
 //! The replica channel, on which an edge reads this region's copy of conversations, or a core
-//! subscribes to this core's announcements.
+//! subscribes to this core's announcements or looks up the heads that it knows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,10 +8,11 @@ use mesh::Channel;
 use telemetry::requests::{CORE, Outcome};
 use tokio::time::timeout;
 use wire::command::{Actor, Query, Refusal};
-use wire::stream::{FromOwner, ToOwner, ToReplica};
+use wire::stream::{Announcement, FromOwner, ToOwner, ToReplica};
 use wire::{ConversationId, ErrorCode, NodeId, NodeRole, ShardId};
 
 use super::{Intake, gate, stream};
+use crate::heads::lookup::{LOOKUPS_MAX, Responder};
 
 /// Edges abandon a replica read after this long, so it is cancelled to free its permits.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -20,6 +21,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
     let (mut sender, mut receiver) = channel.split();
     let stopping = intake.tasks.stopping();
+    let is_local_core = peer.role == NodeRole::Core && peer.region == intake.mesh.node().region;
+    let mut lookups = Responder::new(&intake.heads);
     while let Some(Ok(Some(bytes))) = stopping.run_until_cancelled(receiver.recv()).await {
         let reply = match ToReplica::from_bytes(&bytes) {
             Ok(ToReplica::Read { rid, reader, conversation, query, as_of }) => {
@@ -65,14 +68,26 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 let outcome = timeout(READ_TIMEOUT, read).await;
                 stream::reply(rid, outcome.unwrap_or_else(|_| Err(timed_out())))
             }
-            Ok(ToReplica::Subscribe) => {
-                if peer.role == NodeRole::Core {
-                    let may_see = |shard: &ShardId| gate::may_open(&intake.world, shard, &peer);
-                    let serving = intake.announcer.serve(sender, receiver, &intake.mesh, may_see);
-                    stopping.run_until_cancelled(serving).await;
-                }
+            Ok(ToReplica::Subscribe { origins }) if peer.role == NodeRole::Core => {
+                let Intake { world, mesh, heads, .. } = &*intake;
+                let origins = origins.unwrap_or_else(|| world.all_shards()).into_iter();
+                let origins = origins.filter(|shard| world.has_shard(shard)).collect();
+                let may_see = |shard: &ShardId| gate::may_open(world, shard, &peer);
+                let serving = heads.announcer.serve(sender, receiver, mesh, origins, may_see);
+                stopping.run_until_cancelled(serving).await;
                 return;
             }
+            Ok(ToReplica::LookUp { conversations, reads_times })
+                if is_local_core && conversations.len() <= LOOKUPS_MAX =>
+            {
+                let (heads, has_failed) = lookups.look_up(&conversations, reads_times).await;
+                Announcement::Heads { heads, has_failed }.to_bytes()
+            }
+            Ok(ToReplica::Learn { heads }) => {
+                lookups.learn(&heads);
+                continue;
+            }
+            Ok(ToReplica::Subscribe { .. } | ToReplica::LookUp { .. }) => return,
             Ok(ToReplica::Resume | ToReplica::Unsupported { .. }) => continue,
             Ok(ToReplica::Unknown(unknown)) if unknown.is_skippable() => continue,
             Ok(ToReplica::Unknown(unknown)) => {

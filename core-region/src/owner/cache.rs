@@ -3,7 +3,8 @@
 //!
 //! The ID of a nonexistent conversation does not count toward the limits, and is removed as soon as
 //! its requests have been served. Requests for guessed IDs therefore cannot evict anything. Only
-//! the last few direct conversations stay, because a creation usually follows.
+//! the last few direct conversations and tables stay, because a creation or another query usually
+//! follows.
 
 use std::collections::VecDeque;
 
@@ -21,7 +22,7 @@ use super::relocation::PendingOffer;
 /// exceeds its limits instead.
 const CANDIDATES_MAX: usize = 8;
 /// Maximum number of nonexistent conversations that are kept for their creation.
-const UNCREATED_MAX: usize = 64;
+const UNCREATED_MAX: usize = 128;
 
 /// The cached state and the request queue of one conversation.
 pub(super) struct CacheSlot {
@@ -63,7 +64,7 @@ impl CacheSlot {
 
     fn estimated_bytes(&self) -> usize {
         let existing = self.entry.as_ref().filter(|entry| entry.conversation.head_ver() > 0);
-        existing.map_or(0, |entry| entry.conversation.estimated_bytes())
+        existing.map_or(0, |it| it.conversation.estimated_bytes() + it.recent.estimated_bytes())
     }
 }
 

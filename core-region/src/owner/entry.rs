@@ -9,11 +9,12 @@ use conversation::sequencer::Conversation;
 use telemetry::queue::{self, Depth};
 use tokio::time::Instant;
 use topology::following::Senders;
-use wire::change::{Change, Event};
+use wire::change::{Change, Event, Recorded};
 use wire::command::View;
 use wire::{ConversationKind, Durability, Epoch, RegionId, Slot, UserId};
 
 use super::receipt_times::ReceiptTimes;
+use super::recent::RecentMessages;
 
 pub(super) struct Entry {
     /// The state after all decided changes, including unacknowledged ones.
@@ -49,6 +50,7 @@ pub(super) struct Entry {
     /// The last change of a scrub, until it is projected.
     unprojected_scrub: Option<u64>,
     pub(super) receipt_times: ReceiptTimes,
+    pub(super) recent: RecentMessages,
     pub(super) senders: Senders,
     /// The utilization of a service's table, in percent. Absent until a write finds at least 1 %.
     table_fill: Option<Depth>,
@@ -78,6 +80,7 @@ impl Entry {
             scrub_page: None,
             unprojected_scrub: None,
             table_fill: None,
+            recent: RecentMessages::default(),
             senders: Senders::default(),
             receipt_times: ReceiptTimes::new(projected_seq > 0),
         }
@@ -106,7 +109,8 @@ impl Entry {
     }
 
     /// Records that a change was committed.
-    pub(super) fn record_committed(&mut self, change: &Change) {
+    pub(super) fn record_committed(&mut self, change: &Recorded) {
+        self.recent.record_committed(change);
         (self.committed_ver, self.committed_epoch) = (change.ver, change.epoch);
         self.committed_at = Instant::now();
         if let Event::Message(message) = &change.event {

@@ -55,6 +55,9 @@ impl Queries {
             Plan::Confirm(outcome) => return decider.reply(entry, to, outcome),
             Plan::Read(read) => read,
         };
+        if let Some(answer) = entry.recent.answer(&read) {
+            return to.reply(Ok(visible.filter(answer)));
+        }
         if let Some(fetch) = self.reads.fetch(to.outbox, to.rid, holder, read, visible, committed) {
             self.tasks.spawn("read", fetch);
         }

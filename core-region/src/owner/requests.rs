@@ -138,7 +138,9 @@ impl Requests {
         if is_rescheduled {
             self.run_queue(id).push_back(id);
         }
-        if id.kind == ConversationKind::Direct && id.shard == dispatch.decider.shard {
+        let may_be_created =
+            matches!(id.kind, ConversationKind::Direct | ConversationKind::Registry);
+        if may_be_created && id.shard == dispatch.decider.shard {
             self.cache.keep_for_creation(id);
         } else {
             self.cache.remove_if_nonexistent(&id);

@@ -96,7 +96,7 @@ impl Pages {
         user: &UserId,
         ids: BTreeSet<ConversationId>,
     ) -> Result<ReadLines, StoreError> {
-        let mut read = ReadLines::default();
+        let mut read = self.begin_lines(false);
         self.read_lines(user, &Vec::from_iter(ids), &mut read).await?;
         Ok(read)
     }

@@ -13,6 +13,7 @@ use wire::limits::ACTIVITIES_PER_NOTE;
 use wire::{ConversationId, UserId, codec};
 
 use super::{Pages, READ_TIMEOUT, count_fitting};
+use crate::heads::lookup::Lookup;
 use consumer::retry::retry_within;
 
 /// Minimum number of activity times that a search must have read before they are written back to
@@ -38,14 +39,27 @@ pub(crate) struct Recent {
 }
 
 /// The lines that have been read for one page.
-#[derive(Default)]
 pub(super) struct ReadLines {
     pub(super) lines: HashMap<ConversationId, InboxLine>,
     /// Whether this region's rows were not known to be current for one of the lines.
     needs_quorum: bool,
+    is_badge: bool,
+    /// Present if [`Pages::heads`] is.
+    lookup: Option<Lookup>,
+}
+
+impl ReadLines {
+    fn last_message_ms(&self, id: &ConversationId) -> Option<u64> {
+        self.lookup.as_ref()?.last_message_ms(id)
+    }
 }
 
 impl Pages {
+    pub(super) fn begin_lines(&self, is_badge: bool) -> ReadLines {
+        let lookup = self.heads.as_ref().map(Lookup::new);
+        ReadLines { lines: HashMap::new(), needs_quorum: false, is_badge, lookup }
+    }
+
     /// With `is_badge`, serves [`wire::command::Query::Badges`].
     pub(super) async fn recent(
         &self,
@@ -53,14 +67,15 @@ impl Pages {
         is_badge: bool,
     ) -> Result<Answer, StoreError> {
         let Recent { stream, actor, blocked, receipts, mut search, now_ms } = recent;
-        let mut read = self.run_search(&actor.user, &mut search, now_ms).await?;
+        let mut read = self.begin_lines(is_badge);
+        self.run_search(&actor.user, &mut search, now_ms, &mut read).await?;
         for (id, seq) in receipts {
             if let Some(line) = read.lines.get_mut(&id) {
                 line.read_seq = line.read_seq.max(seq.min(line.head_seq()));
             }
         }
         let (mut lines, next) = search.page(now_ms);
-        self.fill(&actor.user, &blocked, search.inbox(), &mut lines, read, is_badge).await?;
+        self.fill(&actor.user, &blocked, search.inbox(), &mut lines, read).await?;
         let next = truncate(&mut lines).and_then(|last| search.cursor_after(last, now_ms)).or(next);
         self.save_activity(stream, &actor, &search.take_notes());
         Ok(Answer::Recent { lines, next })
@@ -72,34 +87,32 @@ impl Pages {
         user: &UserId,
         search: &mut Search,
         now_ms: u64,
-    ) -> Result<ReadLines, StoreError> {
-        let mut read = ReadLines::default();
+        read: &mut ReadLines,
+    ) -> Result<(), StoreError> {
+        if let Some(lookup) = &mut read.lookup {
+            lookup.add(&search.uncertain()).await;
+        }
         let mut can_learn = true;
         loop {
-            let mut wanted = match &self.heads {
-                Some(heads) => heads.heads_to_read(search),
-                None => search.heads_to_read(|_| None),
-            };
+            let mut wanted = search.heads_to_read(|id| read.last_message_ms(id));
             if wanted.is_empty() {
-                return Ok(read);
+                return Ok(());
             }
-            if let Some(heads) = self.heads.as_ref().filter(|_| can_learn)
+            if let Some(lookup) = read.lookup.as_mut().filter(|_| can_learn)
                 && wanted.len() > DIRECT_LINES_MAX.max(search.limit() + 1)
             {
                 // The next search should not have to read the earlier lines either.
                 let ids = wanted.iter().chain(read.lines.keys()).copied().collect();
-                can_learn = heads.learn_times(ids).await;
+                can_learn = lookup.read_times(ids).await;
                 for id in std::mem::take(&mut wanted) {
-                    match heads.last_message_ms(&id) {
+                    match lookup.last_message_ms(&id) {
                         Some(ts_ms) => search.defer(id, ts_ms),
                         None => wanted.push(id),
                     }
                 }
             }
-            let announced: Vec<_> =
-                wanted.iter().map(|id| self.heads.as_ref()?.last_message_ms(id)).collect();
-            self.read_lines(user, &wanted, &mut read).await?;
-            for (id, announced_ms) in wanted.into_iter().zip(announced) {
+            self.read_lines(user, &wanted, read).await?;
+            for id in wanted {
                 let last = read.lines.get(&id).and_then(|line| line.heads.as_ref()?.last_message);
                 let last = last.map(|last| LastMessage { seq: last.seq, ts_ms: last.ts_ms });
                 let active_ms = match last {
@@ -110,7 +123,8 @@ impl Pages {
                     None => 0,
                 };
                 // The rows may lag, and later pages skip the conversation by its announced time.
-                let announced_ms = announced_ms.filter(|ts_ms| *ts_ms <= search.as_of_ms());
+                let announced_ms =
+                    read.last_message_ms(&id).filter(|ts_ms| *ts_ms <= search.as_of_ms());
                 let active_ms = active_ms.max(announced_ms.unwrap_or(0));
                 search.record_head(id, last, active_ms, now_ms);
             }
@@ -123,8 +137,14 @@ impl Pages {
         ids: &[ConversationId],
         read: &mut ReadLines,
     ) -> Result<(), StoreError> {
-        let (lines, needs_quorum) = match &self.heads {
-            Some(heads) => retry_within(READ_TIMEOUT, || heads.inbox_lines(user, ids)).await?,
+        let (lines, needs_quorum) = match &mut read.lookup {
+            Some(lookup) => {
+                let (lookup, is_badge) = (&tokio::sync::Mutex::new(lookup), read.is_badge);
+                let attempt = || async move {
+                    Box::pin(lookup.lock().await.inbox_lines(user, ids, is_badge)).await
+                };
+                retry_within(READ_TIMEOUT, attempt).await?
+            }
             None => {
                 (retry_within(READ_TIMEOUT, || self.store.inbox_lines(user, ids)).await?, false)
             }
@@ -189,9 +209,9 @@ impl Pages {
         mut lines: Vec<InboxItem>,
     ) -> Result<Vec<InboxItem>, StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
-        let mut read = ReadLines::default();
+        let mut read = self.begin_lines(false);
         self.read_lines(user, &ids, &mut read).await?;
-        self.fill(user, blocked, inbox, &mut lines, read, false).await?;
+        self.fill(user, blocked, inbox, &mut lines, read).await?;
         Ok(lines)
     }
 
@@ -204,8 +224,8 @@ impl Pages {
         inbox: &Inbox,
         items: &mut Vec<InboxItem>,
         mut read: ReadLines,
-        is_badge: bool,
     ) -> Result<(), StoreError> {
+        let is_badge = read.is_badge;
         // The user stream learns of an erased conversation later.
         items.retain(|item| read.lines.get(&item.conversation).is_none_or(|it| !it.is_closed));
         let (mut filled, mut lines) = (Vec::new(), Vec::new());

@@ -12,6 +12,7 @@ use conversation::projection::{ChangeEntry, StampedRow};
 use conversation::sequencer::LoadedConversation;
 use hearth_core_region::Limits;
 use store::{InboxLine, Layer, Layered, Store, StoreError};
+use topology::placement::{self, LiveNodes};
 use wire::change::Recorded;
 use wire::command::{Actor, Answer, Query, UserCommand};
 use wire::stream::{FromOwner, Purpose, ToReplica};
@@ -127,7 +128,8 @@ async fn read_latest(
     reader: &Actor,
     (conversation, query): (ConversationId, Query),
 ) -> Option<Answer> {
-    let core = node(&format!("r{region}/core/1"));
+    let live = LiveNodes::from_view(edge.mesh.membership().borrow().draining_flags());
+    let core = placement::voter(&conversation.shard, RegionId(region), &live)?.clone();
     let (mut sender, mut receiver) = edge.mesh.open(&core, Purpose::Replica).await.unwrap().split();
     let (reader, shard) = (reader.clone(), conversation.shard);
     let read =
@@ -184,6 +186,41 @@ async fn every_region_serves_history_and_inbox_without_a_quorum() {
         let Some(Answer::Recent { lines, .. }) = answer else { panic!("{answer:?}") };
         assert_eq!((lines.len(), lines[0].head_seq), (1, 1));
         assert!(read_latest(&edge, region, &actor("demo", "eve"), inbox.clone()).await.is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_cores_of_a_region_share_the_heads_and_an_inbox_stays_local() {
+    const GROUPS: usize = 24;
+    let world = THREE.replace("cores = 1", "cores = 3").replacen("shards = 1", "shards = 8", 1);
+    let mut harness = Harness::start(&world).await;
+    let edge = harness.edge(&node("r2/edge/1"));
+    let mut shards = harness.world.all_shards();
+    shards.retain(|it| it.zone.0 == 1 && it.durability == Durability::MultiRegion);
+    let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
+    let groups: Vec<_> = shards[..GROUPS].iter().map(|shard| edge.group_in(*shard)).collect();
+    settle().await;
+    for &id in &groups {
+        edge.create(&ann, id, &["bob"]).await;
+        edge.send(&ann, id, "m-1", "hello").await;
+    }
+    settle().await;
+    let in_region = harness.cores.iter().filter(|(node, _)| node.region == RegionId(2));
+    let counts: Vec<_> = in_region.map(|(_, it)| it.core.remembered_heads()).collect();
+    // The others are the user streams.
+    assert_eq!(counts.iter().sum::<usize>(), GROUPS + 2, "{counts:?}");
+    assert!(counts.iter().all(|count| *count > 0), "{counts:?}");
+
+    for (a, b) in [(1, 2), (1, 3), (2, 3)] {
+        harness.simulated().cut(RegionId(a), RegionId(b));
+    }
+    let stream = edge.world.user_stream_id(&bob.tenant, &bob.user).unwrap();
+    let inbox = (stream, Query::Recent { after: None, limit: 50, read: Vec::new() });
+    let answer = read_latest(&edge, 2, &bob, inbox).await;
+    let Some(Answer::Recent { lines, .. }) = answer else { panic!("{answer:?}") };
+    assert_eq!(Vec::from_iter(lines.iter().map(|line| line.head_seq)), [1; GROUPS]);
+    for id in groups {
+        assert_eq!(head_in(&edge, 2, &bob, id).await, Some(1));
     }
 }
 

@@ -1,5 +1,5 @@
-//! The presence hub of a region. Every edge serves hub streams on request, because its peers may
-//! learn that it is the hub before it does.
+//! This edge's presence hub. It serves every user that a stream names, because its peers may learn
+//! of a change of the ring before it does.
 //!
 //! The hub receives presence from the edges of its region, and from the hubs of other regions for
 //! the users that its edges watch. [`Hub`] decides which streams get each update.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::presence::hub::{PresenceBatch, StreamId};
-use conversation::presence::{Hub, Presence, Privacy, Subscription};
+use conversation::presence::{Hub, Presence, Privacy, TenantUser, slot_of};
 use mesh::{Channel, Mesh, Receiver, Sender};
 use parking_lot::Mutex;
 use tasks::Tasks;
@@ -19,16 +19,18 @@ use topology::World;
 use wire::stream::{FromPresenceHub, PRESENCE_USERS_PER_FRAME, ToPresenceHub};
 use wire::{NodeId, NodeRole, RegionId, TenantId};
 
+use super::outgoing::Outgoing;
+use super::placement::{Ring, Rings};
 use super::{link, placement};
 use crate::mutants;
 
-/// How long the edges have to report their users to a new hub. Until then, the hub reports no user
-/// as offline.
+/// How long the edges have to report their users to their new hub. Until then, it reports none of
+/// them as offline.
 const SETTLE: Duration = Duration::from_secs(2);
 /// The batching interval for edges of the same region, which receive most of the updates.
 const LOCAL_SEND_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the presence from a broken stream is kept, unless its edge is declared dead.
-const RECONNECT_GRACE: Duration = Duration::from_secs(5);
+pub(super) const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 /// Maximum number of watches per stream. Further users appear offline.
 const WATCHES_MAX: usize = 1_000_000;
 
@@ -46,23 +48,20 @@ struct State {
     /// Cancels the latest stream of each node.
     latest: HashMap<NodeId, CancellationToken>,
     last_stream_id: u64,
-    /// The subscriptions at the other regions that have a live edge.
-    subscriptions: BTreeMap<RegionId, Subscription>,
-    /// Notified when there is something to send to a region.
-    wakeups: BTreeMap<RegionId, Arc<Notify>>,
+    /// The subscriptions at the other regions.
+    remote: BTreeMap<RegionId, Outgoing>,
 }
 
 impl HubService {
     pub(super) fn start(node: NodeId, world: Arc<World>, mesh: Mesh, tasks: &Tasks) -> Arc<Self> {
         let others = world.regions.iter().map(|region| region.id);
         let others: Vec<_> = others.filter(|region| *region != node.region).collect();
-        let wakeups = others.iter().map(|region| (*region, Arc::default())).collect();
-        let state = Mutex::new(State { wakeups, ..State::default() });
-        let service = Arc::new(Self { node, world, mesh: mesh.clone(), state });
+        let remote = others.iter().map(|region| (*region, Outgoing::default())).collect();
+        let state = Mutex::new(State { remote, ..State::default() });
+        let service = Arc::new(Self { node, world, mesh, state });
         for region in others {
-            let wakeups = service.state.lock().wakeups[&region].clone();
             let client = Arc::new(RemoteRegion { region, service: service.clone() });
-            tasks.spawn_until_stop("presence", link::run(mesh.clone(), region, client, wakeups));
+            link::start(&service.mesh, region, client, tasks);
         }
         tasks.spawn_until_stop("presence", service.clone().settle());
         service
@@ -80,32 +79,35 @@ impl HubService {
         result
     }
 
+    pub(super) fn user_count(&self) -> usize {
+        self.state.lock().hub.user_count()
+    }
+
     /// See [`Hub::forget`].
-    pub(super) fn forget(&self, is_due: impl Fn(&conversation::presence::TenantUser, u64) -> bool) {
+    pub(super) fn forget(&self, is_due: impl Fn(&TenantUser, u64) -> bool) {
         self.state.lock().hub.forget(is_due);
     }
 
-    /// Tracks whether this edge is the hub, and lets it report users as offline after [`SETTLE`].
+    /// Lets the hub report users as offline once they have been in its share for [`SETTLE`].
     async fn settle(self: Arc<Self>) {
-        let region = self.node.region;
-        let mut members = self.mesh.membership();
+        let mut rings = Rings::new(&self.mesh, self.node.region);
+        let (mut hubs, mut share, mut settled) = (0, Vec::new(), Vec::new());
         loop {
-            let hub = placement::hub_of(&members.borrow_and_update(), region);
-            if hub.as_ref() == Some(&self.node) {
-                let replaced = link::wait_replaced(members.clone(), region, &self.node);
-                let serving = async {
-                    tokio::time::sleep(SETTLE).await;
-                    self.update(|state| state.hub.set_settled(true));
-                    std::future::pending::<()>().await;
-                };
-                tokio::select! {
-                    () = replaced => {}
-                    () = serving => {}
+            tokio::select! {
+                biased;
+                ring = rings.next() => {
+                    let before = std::mem::replace(&mut share, ring.share_of(&self.node));
+                    // Another hub may have seen these users since this one did.
+                    self.forget(|user, _| before.get(slot_of(user)) == Some(&false));
+                    settled = settled.iter().zip(&share).map(|(was, is)| *was && *is).collect();
+                    // An edge that returns from a partition has users to report.
+                    if std::mem::replace(&mut hubs, ring.hubs.len()) < hubs {
+                        settled.clear();
+                    }
                 }
-                self.update(|state| state.hub.set_settled(false));
-            } else if members.changed().await.is_err() {
-                return;
+                () = tokio::time::sleep(SETTLE), if settled != share => settled.clone_from(&share),
             }
+            self.update(|state| state.hub.set_settled(settled.clone()));
         }
     }
 
@@ -229,94 +231,63 @@ impl HubService {
 }
 
 impl State {
-    fn watch(
-        &mut self,
-        world: &World,
-        stream: StreamId,
-        number: u32,
-        user: conversation::presence::TenantUser,
-    ) {
-        let regions: Vec<RegionId> = self
-            .subscriptions
-            .keys()
-            .copied()
-            .filter(|at| placement::may_serve(world, *at, &user.0))
-            .collect();
-        if self.hub.watch(stream, number, user.clone(), regions.iter().copied()) {
-            for region in regions {
-                self.subscribe(region, &user);
-            }
-        }
-    }
-
-    fn subscribe(&mut self, region: RegionId, user: &conversation::presence::TenantUser) {
-        if let Some(subscription) = self.subscriptions.get_mut(&region) {
-            subscription.watch(user.clone());
-            self.wakeups[&region].notify_one();
+    fn watch(&mut self, world: &World, stream: StreamId, number: u32, user: TenantUser) {
+        let mut remote: Vec<_> = self.remote.iter_mut().collect();
+        remote.retain(|(region, outgoing)| {
+            !outgoing.ring().hubs.is_empty() && placement::may_serve(world, **region, &user.0)
+        });
+        if self.hub.watch(stream, number, user.clone(), remote.iter().map(|(region, _)| **region)) {
+            remote.into_iter().for_each(|(_, outgoing)| outgoing.watch(user.clone()));
         }
     }
 
     /// Unsubscribes at the other regions from a user that no local edge watches any more.
-    fn unsubscribe(&mut self, user: &conversation::presence::TenantUser) {
-        for (region, subscription) in &mut self.subscriptions {
-            subscription.unwatch(user);
-            self.wakeups[region].notify_one();
-        }
+    fn unsubscribe(&mut self, user: &TenantUser) {
+        self.remote.values_mut().for_each(|outgoing| outgoing.unwatch(user));
     }
 }
 
-/// The client of another region's hub.
+/// The client of another region's hubs.
 struct RemoteRegion {
     region: RegionId,
     service: Arc<HubService>,
 }
 
 impl link::HubClient for RemoteRegion {
-    fn on_hub_lookup(&self, has_hub: bool) {
+    fn on_ring(&self, ring: Ring) {
         let Self { region, service } = self;
-        service.update(|state| {
-            if !has_hub {
-                state.subscriptions.remove(region);
-                state.hub.region_down(*region);
-            } else if !state.subscriptions.contains_key(region) {
-                state.subscriptions.insert(*region, Subscription::default());
+        service.update(|State { hub, remote, .. }| {
+            let (outgoing, is_down) = (remote.entry(*region).or_default(), ring.hubs.is_empty());
+            let was_down = outgoing.set_ring(ring).hubs.is_empty();
+            if is_down {
+                hub.region_down(*region);
+            } else if was_down {
                 let may_serve =
                     |tenant: &TenantId| placement::may_serve(&service.world, *region, tenant);
-                for user in state.hub.region_up(*region, may_serve) {
-                    state.subscribe(*region, &user);
-                }
+                hub.region_up(*region, may_serve).into_iter().for_each(|it| outgoing.watch(it));
             }
         });
     }
 
-    fn begin_stream(&self) {
-        if let Some(subscription) = self.service.state.lock().subscriptions.get_mut(&self.region) {
-            subscription.begin_stream();
-        }
+    fn begin_stream(&self, hub: &NodeId, writer: Arc<Notify>) {
+        self.with_outgoing(|outgoing| outgoing.begin_stream(hub, writer, std::iter::empty()));
     }
 
-    fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>> {
-        let frame = self
-            .service
-            .state
-            .lock()
-            .subscriptions
-            .get_mut(&self.region)
-            .and_then(Subscription::next_frame);
-        frame.map(|frame| vec![frame]).ok_or(None)
+    fn with_outgoing<T>(&self, access: impl FnOnce(&mut Outgoing) -> T) -> T {
+        access(self.service.state.lock().remote.entry(self.region).or_default())
     }
 
-    fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
-        self.service.update(|state| {
-            let Some(subscription) = state.subscriptions.get(&self.region) else { return };
+    fn on_changed(&self, from: &NodeId, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
+        self.service.update(|State { hub, remote, .. }| {
+            let outgoing = &remote[&self.region];
             for (number, privacy) in privacy {
-                if let Some(user) = subscription.user(number) {
-                    state.hub.set_privacy(user, privacy);
+                if let Some(user) = outgoing.user(from, number) {
+                    hub.set_privacy(user, privacy);
                 }
             }
             for (number, presence) in users {
-                if let Some(user) = subscription.user(number) {
-                    state.hub.report_remote(self.region, user, presence);
+                if let Some(user) = outgoing.user(from, number) {
+                    hub.report_remote(self.region, user, presence);
                 }
             }
         });

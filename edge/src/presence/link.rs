@@ -1,109 +1,99 @@
-//! The stream to one region's presence hub. It is reopened when it breaks or when another edge
-//! becomes the hub. The full state is resent on each new stream, so no update is lost.
+//! The streams to the presence hubs of one region. Each is reopened when it breaks. The full state
+//! is resent on each new stream, so no update is lost.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mesh::{Membership, Mesh, Receiver, Sender};
-use tasks::Backoff;
-use tokio::sync::{Notify, watch};
+use mesh::{Mesh, Receiver, Sender};
+use tasks::{Backoff, Tasks};
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
 use wire::presence::{Presence, Privacy};
 use wire::stream::{FromPresenceHub, Purpose, ToPresenceHub};
 use wire::{NodeId, RegionId};
 
-use super::placement;
+use super::outgoing::Outgoing;
+use super::placement::{Ring, Rings};
 
 /// The batching interval of a stream.
 pub(super) const SEND_INTERVAL: Duration = Duration::from_millis(50);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
-/// Produces the frames for a hub and consumes its updates.
+/// Produces the frames for a region's hubs and consumes their updates.
 pub(super) trait HubClient: Send + Sync + 'static {
-    /// Reports whether the region currently has a hub.
-    fn on_hub_lookup(&self, _has_hub: bool) {}
+    fn on_ring(&self, ring: Ring);
 
-    /// Starts a new stream, on which the hub has no state yet.
-    fn begin_stream(&self);
+    /// Calls [`Outgoing::begin_stream`].
+    fn begin_stream(&self, hub: &NodeId, writer: Arc<Notify>);
 
-    /// Returns the frames to send now. If there are none, returns the longest time to wait for
-    /// `wakeup`.
-    fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>>;
+    fn with_outgoing<T>(&self, access: impl FnOnce(&mut Outgoing) -> T) -> T;
 
     /// Handles presence and privacy updates, keyed by watch number.
-    fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>);
+    fn on_changed(&self, hub: &NodeId, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>);
 }
 
-/// Maintains the stream for as long as the mesh runs.
-pub(super) async fn run(
-    mesh: Mesh,
-    region: RegionId,
-    client: Arc<impl HubClient>,
-    wakeup: Arc<Notify>,
-) {
-    let mut members = mesh.membership();
+/// Maintains a stream to each hub of a region for as long as the mesh runs.
+pub(super) fn start(mesh: &Mesh, region: RegionId, client: Arc<impl HubClient>, tasks: &Tasks) {
+    let (mut rings, mesh, spawner) = (Rings::new(mesh, region), mesh.clone(), tasks.clone());
+    tasks.spawn_until_stop("presence", async move {
+        let mut streams = BTreeMap::new();
+        loop {
+            let ring = rings.next().await;
+            streams.retain(|hub, _| ring.hubs.contains(hub));
+            client.on_ring(ring.clone());
+            for hub in ring.hubs {
+                streams.entry(hub.clone()).or_insert_with(|| {
+                    let stream = maintain(mesh.clone(), hub, client.clone());
+                    AbortOnDropHandle::new(spawner.spawn_until_stop("presence", stream))
+                });
+            }
+        }
+    });
+}
+
+async fn maintain(mesh: Mesh, hub: NodeId, client: Arc<impl HubClient>) {
     let mut backoff = BACKOFF;
     loop {
-        let found = placement::hub_of(&members.borrow_and_update(), region);
-        let Some(hub) = found else {
-            client.on_hub_lookup(false);
-            if members.changed().await.is_err() {
-                return;
-            }
-            continue;
-        };
-        client.on_hub_lookup(true);
-        let serving = async {
-            let Ok(channel) = mesh.open(&hub, Purpose::Presence).await else { return };
-            client.begin_stream();
-            let (sender, receiver) = channel.split();
+        if let Ok(channel) = mesh.open(&hub, Purpose::Presence).await {
+            let (wakeup, (sender, receiver)) = (Arc::new(Notify::new()), channel.split());
+            client.begin_stream(&hub, wakeup.clone());
             tokio::select! {
-                () = write(&*client, &wakeup, sender) => {}
-                () = read(&*client, receiver, &mut backoff) => {}
+                () = write(&*client, &hub, &wakeup, sender) => {}
+                () = read(&*client, &hub, receiver, &mut backoff) => {}
             }
-            tracing::debug!(%hub, "stream to the presence hub failed, reconnecting");
-        };
-        tokio::select! {
-            () = serving => backoff.pause().await,
-            () = wait_replaced(members.clone(), region, &hub) => {}
+            client.with_outgoing(|outgoing| outgoing.end_stream(&hub));
+            tracing::debug!(%hub, "stream to a presence hub failed, reconnecting");
         }
+        backoff.pause().await;
     }
 }
 
-/// Waits until `hub` is no longer the hub of the region.
-pub(super) async fn wait_replaced(
-    mut members: watch::Receiver<Arc<Membership>>,
-    region: RegionId,
-    hub: &NodeId,
-) {
-    while placement::hub_of(&members.borrow_and_update(), region).as_ref() == Some(hub) {
-        if members.changed().await.is_err() {
-            return std::future::pending().await;
-        }
-    }
-}
-
-async fn write(client: &impl HubClient, wakeup: &Notify, mut sender: Sender) {
+async fn write(client: &impl HubClient, hub: &NodeId, wakeup: &Notify, mut sender: Sender) {
     loop {
-        match client.frames() {
-            Ok(frames) => {
-                if sender.send_all(frames.iter().map(ToPresenceHub::to_bytes)).await.is_err() {
-                    return;
-                }
-                tokio::time::sleep(SEND_INTERVAL).await;
-            }
-            Err(Some(due)) => {
-                let _ = tokio::time::timeout(due, wakeup.notified()).await;
-            }
-            Err(None) => wakeup.notified().await,
+        let frames = client.with_outgoing(|outgoing| outgoing.frames(hub));
+        if frames.is_empty() {
+            wakeup.notified().await;
+        } else if sender.send_all(frames.iter().map(ToPresenceHub::to_bytes)).await.is_ok() {
+            tokio::time::sleep(SEND_INTERVAL).await;
+        } else {
+            return;
         }
     }
 }
 
-async fn read(client: &impl HubClient, mut receiver: Receiver, backoff: &mut Backoff) {
+async fn read(
+    client: &impl HubClient,
+    hub: &NodeId,
+    mut receiver: Receiver,
+    backoff: &mut Backoff,
+) {
     while let Ok(Some(bytes)) = receiver.recv().await {
         backoff.reset();
         match FromPresenceHub::from_bytes(&bytes) {
-            Ok(FromPresenceHub::Changed { users, privacy }) => client.on_changed(users, privacy),
+            Ok(FromPresenceHub::Changed { users, privacy }) => {
+                client.on_changed(hub, users, privacy)
+            }
             Ok(FromPresenceHub::Unsupported { kind }) => {
                 tracing::warn!(kind, "the presence hub does not support a frame kind");
             }

@@ -35,9 +35,8 @@ impl<'a> Subscribed<'a> {
         let mut state = presences.state.lock();
         for user in &users {
             state.watchers.begin_lookup(user, now_ms);
-            state.subscription.watch(user.clone());
+            state.hubs.watch(user.clone());
         }
-        presences.wakeup.notify_one();
         Self { presences, users }
     }
 
@@ -53,10 +52,9 @@ impl Drop for Subscribed<'_> {
         let mut state = self.presences.state.lock();
         for user in &self.users {
             if state.watchers.end_lookup(user) {
-                state.subscription.unwatch(user);
+                state.hubs.unwatch(user);
             }
         }
-        self.presences.wakeup.notify_one();
     }
 }
 

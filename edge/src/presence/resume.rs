@@ -86,7 +86,7 @@ impl Presences {
         device.watches.retain(|user| !watched.contains(user) && !resuming.unwatched.contains(user));
         // If the combined watches exceed the limit, only the new session's are kept.
         let new_users = state.watchers.watch(session, device.watches, now_ms).unwrap_or_default();
-        new_users.into_iter().for_each(|user| state.subscription.watch(user));
+        new_users.into_iter().for_each(|user| state.hubs.watch(user));
         self.wakeup.notify_one();
     }
 }

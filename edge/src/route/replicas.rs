@@ -41,7 +41,8 @@ impl<F: Feed> Route<F> {
             return None;
         }
         let regions = &self.env.world.zone(shard.zone)?.regions;
-        let replica = self.nearest_replica(&shard)?;
+        // The replica that knows the head does not change with a move.
+        let replica = self.nearest_replica(&conversation.shard)?;
         let is_owner_local = (shard.durability == Durability::Region || regions.len() == 1)
             && self.is_served_in(conversation, replica.region);
         (!is_owner_local).then_some(replica)

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -55,6 +56,7 @@ struct Node {
     machine: Machine,
     slot: NodeSlot,
     store_link: watch::Sender<StoreLink>,
+    store_requests: Arc<AtomicU64>,
 }
 
 impl Cluster {
@@ -86,7 +88,8 @@ impl Cluster {
         for id in ids {
             let machine = machine(id.to_string(), rng.random())?;
             let store_link = watch::Sender::new(StoreLink::Up);
-            nodes.insert(id, Node { machine, slot: NodeSlot::default(), store_link });
+            let (slot, store_requests) = Default::default();
+            nodes.insert(id, Node { machine, slot, store_link, store_requests });
         }
         let mut clients = BTreeMap::new();
         for region in &world.regions {
@@ -163,7 +166,8 @@ impl Cluster {
         };
         let store = self.store_of(id.region)?;
         let node = self.nodes.get_mut(id).with_context(|| format!("no node {id}"))?;
-        let store = datacenters::over_link(store, node.store_link.subscribe());
+        let store =
+            datacenters::over_link(store, node.store_link.subscribe(), node.store_requests.clone());
         if node.machine.is_on() || self.world.region(id.region).is_none() {
             return Ok(());
         }
@@ -208,6 +212,12 @@ impl Cluster {
         if let Some(node) = self.nodes.get(id) {
             node.store_link.send_replace(link);
         }
+    }
+
+    /// Returns the number of requests that a node's processes have made to the store.
+    #[must_use]
+    pub fn store_requests(&self, id: &NodeId) -> u64 {
+        self.nodes.get(id).map_or(0, |node| node.store_requests.load(Ordering::Relaxed))
     }
 
     /// Returns a node's machine.

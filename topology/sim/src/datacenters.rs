@@ -3,6 +3,7 @@
 //! through a [`remote`] handle.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use boxed_async::boxed_async;
@@ -103,21 +104,27 @@ pub enum StoreLink {
     },
 }
 
-/// Returns a handle to `store` whose operations cross `link`.
+/// Returns a handle to `store` whose operations cross `link`, and are counted in `requests`.
 #[must_use]
-pub fn over_link(store: Arc<dyn Store>, link: watch::Receiver<StoreLink>) -> Arc<dyn Store> {
-    Arc::new(Layered(Linked { store, link }))
+pub fn over_link(
+    store: Arc<dyn Store>,
+    link: watch::Receiver<StoreLink>,
+    requests: Arc<AtomicU64>,
+) -> Arc<dyn Store> {
+    Arc::new(Layered(Linked { store, link, requests }))
 }
 
 /// A store layer that applies the faults of a node's connection.
 struct Linked {
     store: Arc<dyn Store>,
     link: watch::Receiver<StoreLink>,
+    requests: Arc<AtomicU64>,
 }
 
 impl Linked {
     /// Waits until a request with this payload has reached the store.
     async fn send(&self, bytes: usize) -> Result<(), StoreError> {
+        self.requests.fetch_add(1, Ordering::Relaxed);
         let mut link = self.link.clone();
         let state = *link.borrow_and_update();
         match state {
@@ -141,7 +148,7 @@ impl Layer for Linked {
     }
 
     fn over(&self, store: Arc<dyn Store>) -> Self {
-        Self { store, link: self.link.clone() }
+        Self { store, link: self.link.clone(), requests: self.requests.clone() }
     }
 
     async fn run<T: Send + 'static>(&self, operation: Operation<T>) -> Result<T, StoreError> {

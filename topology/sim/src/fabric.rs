@@ -46,6 +46,8 @@ pub struct Fabric {
     held: BTreeMap<(RegionId, RegionId), VecDeque<Packet>>,
     /// Number of packets that the machines have sent.
     sent: u64,
+    /// Number of datagrams from and to each machine. Only the mesh uses them.
+    datagrams: BTreeMap<IpAddr, u64>,
     /// Sequence number of the next queued packet. It orders packets that are due at the same time.
     next_sequence: u64,
     rng: SmallRng,
@@ -80,6 +82,7 @@ impl Fabric {
             last_due: BTreeMap::new(),
             held: BTreeMap::new(),
             sent: 0,
+            datagrams: BTreeMap::new(),
             next_sequence: 0,
             rng: SmallRng::seed_from_u64(seed),
             hash: Xxh3::new(),
@@ -130,6 +133,12 @@ impl Fabric {
         self.sent
     }
 
+    /// Returns the number of datagrams that were sent by or to a machine.
+    #[must_use]
+    pub fn datagrams(&self, machine: IpAddr) -> u64 {
+        self.datagrams.get(&machine).copied().unwrap_or_default()
+    }
+
     /// Advances the time and delivers due packets to the machines' kernels.
     pub fn deliver_until(&mut self, now: Duration) {
         self.now = now;
@@ -154,6 +163,11 @@ impl Fabric {
         self.guard.egress_all(&mut egress);
         for packet in egress.drain(..) {
             self.sent += 1;
+            if matches!(packet.payload, Transport::Udp(_)) {
+                for end in [packet.src, packet.dst] {
+                    *self.datagrams.entry(end).or_default() += 1;
+                }
+            }
             self.hash_packet(&packet);
             if !self.is_disconnected(&packet) {
                 self.inject(packet);

@@ -44,7 +44,7 @@ section! {
         lon: Option<f64> = required("-6.26") in -180..=180,
         /// Initial number of core nodes. With 0, the region is a point of presence: it has edges
         /// only, stores nothing, and is in no zone.
-        cores: u16 = default("2") in 0..=64,
+        cores: u16 = default("2") in 0..=1024,
         /// Initial number of edge nodes.
         edges: u16 = default("1") in 1..=64,
         /// Regions that take over its multi-region conversations if it fails, in order of

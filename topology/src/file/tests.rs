@@ -148,8 +148,8 @@ fn every_error_names_its_line_and_a_hint() {
         ("loss = 0.01", "loss = -0.5", "line 43: loss = -0.5"),
         (
             "cores = 3",
-            "cores = 65",
-            "line 13: cores = 65 is out of range; use a value from 0 to 64",
+            "cores = 1025",
+            "line 13: cores = 1025 is out of range; use a value from 0 to 1024",
         ),
         ("cores = 3", "cores = 0", "line 22: \"middle\" is a point of presence (cores = 0), so"),
         ("cores = 3", "edges = 0", "line 13: edges = 0 is out of range; use a value from 1 to 64"),
@@ -276,7 +276,7 @@ fn multi_region_durability_in_a_one_region_zone_has_a_specific_error() {
 fn all_errors_are_reported_together_in_line_order() {
     let text = GOOD
         .replacen("lat = 60.0", "lat = 600.0", 1)
-        .replacen("cores = 3", "cores = 65", 1)
+        .replacen("cores = 3", "cores = 1025", 1)
         .replacen("zone = \"two\"", "zone = \"three\"", 1)
         .replacen("delay_ms = 30", "delay = 30", 1);
     let errors = World::parse(&text).unwrap_err().0;

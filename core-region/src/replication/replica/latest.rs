@@ -106,7 +106,7 @@ impl Replica {
         shard: ShardId,
     ) -> Option<u64> {
         let is_own = stream.unique == ConversationId::user_key(&actor.tenant, &actor.user);
-        if !is_own || !self.heads.covers(&shard) {
+        if !is_own || !self.heads.covers(&stream, &shard) {
             return None;
         }
         let Some(head) = self.heads.get(&stream) else {
@@ -159,7 +159,7 @@ impl Replica {
         let conversation = key.0;
         let origin = conversation.shard;
         let is_plausible = (shard.zone, shard.durability) == (origin.zone, origin.durability);
-        if !is_plausible || !self.heads.covers(&shard) {
+        if !is_plausible || !self.heads.covers(&conversation, &shard) {
             return;
         }
         let Ok(permit) = self.readers.queries.clone().try_acquire_owned() else { return };

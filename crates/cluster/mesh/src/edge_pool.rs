@@ -13,7 +13,7 @@ use crate::context::NodeContext;
 
 /// Maximum number of edges in a region, including those that have left and are not yet forgotten.
 /// Further pooled edges are rejected, and retry.
-pub const EDGES_MAX: usize = 256;
+pub const EDGES_MAX: usize = 1_024;
 /// Time after which an edge that is down is forgotten. It can join again at any time.
 const FORGET_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -96,6 +96,12 @@ impl KnownHeads {
         self.now
     }
 
+    /// Returns the number of entries in memory, including outdated ones.
+    #[must_use]
+    pub fn entries(&self) -> usize {
+        self.recent.len() + self.older.len()
+    }
+
     /// Returns the head of a conversation, if it is known.
     #[must_use]
     pub fn get(&self, id: &ConversationId) -> Option<KnownHead> {

@@ -17,7 +17,19 @@ pub mod ended;
 pub mod hub;
 pub mod subscription;
 
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
 pub use devices::Devices;
 pub use hub::Hub;
 pub use subscription::Subscription;
 pub use wire::presence::{Presence, Privacy, TenantUser};
+
+/// Users are hashed to this many slots, and a region's edges divide the slots among them.
+pub const SLOTS: usize = 4_096;
+
+/// Returns a user's slot. All nodes must agree on it, so it must never change.
+#[must_use]
+pub fn slot_of((tenant, user): &TenantUser) -> usize {
+    let seed = xxh3_64(tenant.as_str().as_bytes());
+    (xxh3_64_with_seed(user.as_str().as_bytes(), seed) % SLOTS as u64) as usize
+}

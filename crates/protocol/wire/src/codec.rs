@@ -339,13 +339,13 @@ macro_rules! kinds {
     ($type:ident: $(
         $kind:tt => $variant:ident
             $(($value:ident))?
-            $({ $($field:ident),+ $(; $($added:ident),+)? })?,
+            $({ $($field:ident),* $(; $($added:ident),+)? })?,
     )+) => {
         impl $crate::codec::Numbered for $type {
             fn pack(&self, out: &mut Vec<u8>) -> $crate::codec::Head {
                 match self {
-                    $(Self::$variant $(($value))? $({ $($field,)+ $($($added,)+)? })? => {
-                        let fields = &($($value,)? $($($field,)+ $($($added,)+)?)?);
+                    $(Self::$variant $(($value))? $({ $($field,)* $($($added,)+)? })? => {
+                        let fields = &($($value,)? $($($field,)* $($($added,)+)?)?);
                         $crate::codec::pack($kind, fields, out)
                     })+
                     Self::Unknown(unknown) => unknown.pack(out),
@@ -360,10 +360,10 @@ macro_rules! kinds {
                     $($kind => {
                         $(let $value = fields.fields()?;)?
                         $(
-                            $(let $field = fields.fields()?;)+
+                            $(let $field = fields.fields()?;)*
                             $($(let $added = fields.optional()?;)+)?
                         )?
-                        Self::$variant $(($value))? $({ $($field,)+ $($($added,)+)? })?
+                        Self::$variant $(($value))? $({ $($field,)* $($($added,)+)? })?
                     })+
                     _ => return Ok(None),
                 }))

@@ -35,7 +35,7 @@ pub use opening::{
 pub use presence::{
     FromPresenceHub, PRESENCE_BLOCKS_PER_FRAME, PRESENCE_USERS_PER_FRAME, ToPresenceHub,
 };
-pub use replica::{AnnouncedHead, Announcement, AsOf, ToReplica};
+pub use replica::{AnnouncedHead, Announcement, AsOf, CurrentHead, StoredHead, ToReplica};
 pub use service::CallFrame;
 pub use to_owner::ToOwner;
 pub use voter::{CommitFrame, FromVoter, Promise, ToVoter, Vote, VoteRequest};

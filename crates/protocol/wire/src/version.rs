@@ -37,11 +37,13 @@ pub enum Feature {
     Test,
     /// Places a new direct conversation in the shard that a group would get.
     DirectHomes,
+    /// Spreads the presence of a region's users over all of its edges.
+    PresenceRing,
 }
 
 impl Feature {
     /// All features that this version supports.
-    pub const ALL: [Self; 2] = [Self::Test, Self::DirectHomes];
+    pub const ALL: [Self; 3] = [Self::Test, Self::DirectHomes, Self::PresenceRing];
 
     /// Returns the feature's number on the wire. Numbers are never reused.
     #[must_use]
@@ -49,6 +51,7 @@ impl Feature {
         match self {
             Self::Test => 1,
             Self::DirectHomes => 2,
+            Self::PresenceRing => 3,
         }
     }
 
@@ -58,6 +61,7 @@ impl Feature {
         match self {
             Self::Test => "test",
             Self::DirectHomes => "direct-homes",
+            Self::PresenceRing => "presence-ring",
         }
     }
 }

@@ -6,6 +6,7 @@
 //! [`Search::record_head`], and repeats until no more heads are needed. If it already knows the
 //! time of a last message, that replaces the bound from the note, which may be a day too high.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -83,6 +84,31 @@ impl Search {
     #[must_use]
     pub fn as_of_ms(&self) -> u64 {
         self.after.map_or(u64::MAX, |after| after.as_of_ms)
+    }
+
+    /// Returns the conversations that may be on the page, and whose position the notes do not
+    /// determine. The search is cheapest if the times of their last messages are known.
+    #[must_use]
+    pub fn uncertain(&self) -> Vec<ConversationId> {
+        // The highest lower bounds, for one more conversation than a page has.
+        let (mut floors, mut uncertain) = (BinaryHeap::new(), Vec::new());
+        for candidate in self.inbox.by_latest.iter().rev() {
+            if floors.len() > self.limit && floors.peek() < Some(&Reverse(*candidate)) {
+                break;
+            }
+            let (id, join) = (candidate.conversation, &self.inbox.joins[&candidate.conversation]);
+            match self.locate(id, join) {
+                SortPosition::At(_) => {}
+                SortPosition::Unknown => uncertain.push(id),
+                SortPosition::OffPage => continue,
+            }
+            let noted_ms = join.last.map_or(0, |last| last.ts_ms).max(join.joined_ms);
+            floors.push(Reverse(self.inbox.key(id, noted_ms)));
+            if floors.len() > self.limit + 1 {
+                floors.pop();
+            }
+        }
+        uncertain
     }
 
     /// Returns the conversations whose heads must be read next. The list is empty once the page is

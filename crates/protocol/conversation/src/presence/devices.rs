@@ -1,7 +1,7 @@
 //! Tracks the users with sessions at one edge, and schedules the publication of their presence
 //! changes.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use wire::change::StreamPosition;
@@ -20,6 +20,9 @@ pub const INTERVAL_MS: u64 = 1_000;
 
 /// A user's presence to publish, with their privacy settings if those have not been published yet.
 pub type PresenceUpdate = (TenantUser, Presence, Option<Arc<Privacy>>);
+
+/// The latest update of each user that a hub has not received.
+pub type Unsent = BTreeMap<TenantUser, (Presence, Option<Arc<Privacy>>)>;
 
 /// The presence of the users with sessions at one edge.
 #[derive(Debug, Default)]
@@ -230,11 +233,11 @@ impl Devices {
 }
 
 /// Builds the next frame for the presence hub from as many of the updates in `unreported` as fit.
-/// `is_all` means that the last update in `unreported` completes a full snapshot on this stream.
-pub fn next_report_frame(unreported: &mut VecDeque<PresenceUpdate>, is_all: bool) -> ToPresenceHub {
+/// `is_all` means that `unreported` completes a full snapshot on this stream.
+pub fn next_report_frame(unreported: &mut Unsent, is_all: bool) -> ToPresenceHub {
     let (mut users, mut privacy, mut blocks) = (Vec::new(), Vec::new(), 0);
     while users.len() < PRESENCE_USERS_PER_FRAME && blocks <= PRESENCE_BLOCKS_PER_FRAME {
-        let Some((user, presence, settings)) = unreported.pop_front() else { break };
+        let Some((user, (presence, settings))) = unreported.pop_first() else { break };
         if let Some(settings) = settings {
             blocks += settings.weight();
             privacy.push((users.len() as u32, (*settings).clone()));

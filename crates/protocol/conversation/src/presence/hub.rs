@@ -1,5 +1,5 @@
-//! The presence hub of a region. It receives presence reports from the region's edges and forwards
-//! changes to watchers.
+//! A presence hub. For its share of the users, it receives presence reports from the region's edges
+//! and forwards changes to watchers.
 //!
 //! An edge in the hub's own region receives a user's presence across all regions, for which the hub
 //! subscribes to the other regions' hubs. Other hubs receive only the user's presence in this
@@ -15,7 +15,7 @@ use wire::change::StreamPosition;
 use wire::stream::PRESENCE_BLOCKS_PER_FRAME;
 use wire::{NodeId, RegionId, TenantId};
 
-use super::{Presence, Privacy, TenantUser};
+use super::{Presence, Privacy, TenantUser, slot_of};
 
 /// Maximum number of offline users retained for their last-seen time.
 const OFFLINE_USERS_MAX: usize = 100_000;
@@ -27,7 +27,7 @@ const USERS_PER_EDGE_MAX: usize = 1_000_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub u64);
 
-/// The state of a region's presence hub.
+/// The state of a presence hub.
 #[derive(Debug, Default)]
 pub struct Hub {
     users: HashMap<TenantUser, User>,
@@ -35,8 +35,8 @@ pub struct Hub {
     offline: VecDeque<TenantUser>,
     /// Streams that may have pending updates.
     touched: BTreeSet<StreamId>,
-    /// Whether the region's edges have had time to report their users.
-    is_settled: bool,
+    /// See [`Hub::set_settled`].
+    settled: Vec<bool>,
 }
 
 #[derive(Debug, Default)]
@@ -96,6 +96,12 @@ impl User {
 }
 
 impl Hub {
+    /// Counts the users who are present, watched or remembered as offline.
+    #[must_use]
+    pub fn user_count(&self) -> usize {
+        self.users.len()
+    }
+
     /// Registers a new stream.
     pub fn add_stream(&mut self, stream: StreamId, node: NodeId, is_local: bool) {
         let (watched, changed) = (HashMap::new(), BTreeSet::new());
@@ -282,10 +288,10 @@ impl Hub {
         self.change_all(has_region, |user| user.remote.retain(|(known, _)| *known != region));
     }
 
-    /// Sets whether the region's edges have had time to report their users. Until then, the hub
-    /// reports no user as offline.
-    pub fn set_settled(&mut self, is_settled: bool) {
-        self.is_settled = is_settled;
+    /// Sets for each slot whether the region's edges have had time to report its users to this hub.
+    /// Until then, the hub reports none of them as offline.
+    pub fn set_settled(&mut self, slots: Vec<bool>) {
+        self.settled = slots;
         self.touched.extend(self.streams.keys());
     }
 
@@ -352,7 +358,7 @@ impl Hub {
 
     /// Returns the pending updates for a peer, for at most `limit` users.
     pub fn updates(&mut self, stream: StreamId, limit: usize) -> PresenceBatch {
-        let Self { users, streams, is_settled, .. } = self;
+        let Self { users, streams, settled, .. } = self;
         let mut updates = PresenceBatch::default();
         let Some(peer) = streams.get_mut(&stream) else { return updates };
         let Stream { is_local, watched, changed, .. } = peer;
@@ -367,9 +373,10 @@ impl Hub {
             let Some(user) = users.get(&watch.user) else { return false };
             let presence = user.presence(*is_local);
             let was_offline = watch.last_sent.is_some_and(Presence::is_offline);
+            let is_settled = || settled.get(slot_of(&watch.user)) == Some(&true);
             if presence.is_offline()
                 && !was_offline
-                && !(*is_settled && user.is_complete(*is_local))
+                && !(is_settled() && user.is_complete(*is_local))
             {
                 // The presence is not known yet. Keep the user pending until it is.
                 return true;
@@ -409,7 +416,7 @@ mod tests {
     /// Creates a hub with two edges of its own region and the hub of another region as peers.
     fn hub() -> Hub {
         let mut hub = Hub::default();
-        hub.set_settled(true);
+        hub.set_settled(vec![true; crate::presence::SLOTS]);
         for (stream, node) in [(EDGE, "r1/edge/1"), (OTHER, "r1/edge/2"), (FAR, "r2/edge/1")] {
             hub.add_stream(stream, node.parse().unwrap(), stream != FAR);
         }
@@ -450,12 +457,12 @@ mod tests {
     #[test]
     fn no_user_is_reported_offline_before_the_edges_had_time_to_report() {
         let mut hub = hub();
-        hub.set_settled(false);
+        hub.set_settled(Vec::new());
         hub.report_local(OTHER, user("ann"), Presence::Away);
         hub.watch(EDGE, 1, user("ann"), []);
         hub.watch(EDGE, 2, user("bob"), []);
         assert_eq!(hub.updates(EDGE, 9).users, [(1, Presence::Away)]);
-        hub.set_settled(true);
+        hub.set_settled(vec![true; crate::presence::SLOTS]);
         assert_eq!(hub.updates(EDGE, 9).users, [(2, Presence::UNKNOWN)]);
     }
 

@@ -36,6 +36,13 @@ impl Subscription {
         }
     }
 
+    /// Unwatches the users that match, and returns them.
+    pub fn unwatch_if(&mut self, matches: impl Fn(&TenantUser) -> bool) -> Vec<TenantUser> {
+        let users: Vec<_> = self.users.values().filter(|user| matches(user)).cloned().collect();
+        users.iter().for_each(|user| self.unwatch(user));
+        users
+    }
+
     /// Renumbers the users for a new stream, so that all subscriptions are sent again.
     pub fn begin_stream(&mut self) {
         self.unwatched.clear();

@@ -61,7 +61,22 @@ pub enum ToReplica {
         conversation: ConversationId,
     },
     /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this.
-    Subscribe,
+    Subscribe {
+        /// Selects the conversations whose IDs name these shards. Release 0.2.0 always selects all.
+        origins: Option<Vec<ShardId>>,
+    },
+    /// Asks for [`Announcement::Heads`]. Only cores of the same region may send this.
+    LookUp {
+        /// The conversations, for which the receiver is the region's replica.
+        conversations: Vec<ConversationId>,
+        /// Whether the receiver first reads the times of last messages that it does not know.
+        reads_times: bool,
+    },
+    /// Reports heads that were read at their quorum after the first `LookUp` on this stream.
+    Learn {
+        /// The heads.
+        heads: Vec<StoredHead>,
+    },
     /// Asks for the announcements that were [paused](Announcement::Paused).
     Resume,
     /// The replica sent a frame of a kind that this node does not recognize.
@@ -85,7 +100,7 @@ pub struct AsOf {
     pub epoch: Epoch,
 }
 
-/// A frame from a core to a subscribed core.
+/// A frame from a core to another core, about the heads of conversations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Announcement {
     /// The sender is appending a frame to a shard's log. It may never commit.
@@ -110,6 +125,13 @@ pub enum Announcement {
     },
     /// Like `Batch`, but the next one may not be sent until [`ToReplica::Resume`] asks for it.
     Paused,
+    /// The response to [`ToReplica::LookUp`].
+    Heads {
+        /// One for each conversation, in the same order.
+        heads: Vec<CurrentHead>,
+        /// Whether a time could not be read.
+        has_failed: bool,
+    },
     /// A frame from a newer node.
     Unknown(Unknown),
 }
@@ -131,7 +153,31 @@ pub struct AnnouncedHead {
     pub last_message_ms: Option<u64>,
 }
 
-crate::record!(AsOf, AnnouncedHead);
+/// What a core knows about the latest change of a conversation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct CurrentHead {
+    /// The `ver` of the last change, and that of the last send, edit or deletion or else 0.
+    pub vers: Option<(u64, u64)>,
+    /// The time of the last message in Unix milliseconds, or 0 if there is none.
+    pub last_message_ms: Option<u64>,
+    /// For how many more milliseconds the change's rows may be on their way to the region.
+    pub arriving_ms: u64,
+}
+
+/// The head of a conversation in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct StoredHead {
+    /// The conversation.
+    pub conversation: ConversationId,
+    /// The shard that serves it.
+    pub shard: ShardId,
+    /// See [`CurrentHead::vers`].
+    pub vers: (u64, u64),
+}
+
+crate::record!(AsOf, AnnouncedHead, CurrentHead, StoredHead);
 frame!(ToReplica);
 frame!(Announcement);
 
@@ -141,15 +187,18 @@ kinds! {
     154 => Terms { terms },
     155 => Batch { is_holding },
     156 => Paused,
+    162 => Heads { heads, has_failed },
 }
 
 kinds! {
     ToReplica:
     150 => Read { rid, reader, conversation, query, as_of },
     151 => ReadLatest { rid, reader, conversation, shard, query, at_least_ver },
-    152 => Subscribe,
+    152 => Subscribe {; origins },
     157 => Resume,
     158 => Positions { rid, reader, left_after_ms },
     159 => Locate { rid, reader, conversation },
+    160 => LookUp { conversations, reads_times },
+    161 => Learn { heads },
     UNSUPPORTED => Unsupported { kind },
 }

@@ -5,7 +5,9 @@ use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
 use crate::command::{Answer, PersonView, Positions, Query, StoredPosition};
 use crate::ids::Epoch;
-use crate::stream::{AnnouncedHead, Announcement, AsOf, FromOwner, ToReplica};
+use crate::stream::{
+    AnnouncedHead, Announcement, AsOf, CurrentHead, FromOwner, StoredHead, ToReplica,
+};
 
 fn as_of() -> AsOf {
     AsOf { ver: 300, seq: 250, epoch: Epoch(7) }
@@ -53,9 +55,10 @@ fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
     let frame = Announcement::Frame { shard, term, heads: vec![head] };
     let terms = Announcement::Terms { terms: vec![(shard, term)] };
     let batch = Announcement::Batch { is_holding: true };
+    let subscribe = ToReplica::Subscribe { origins: Some(vec![shard]) };
     let encoded = [
         ("read-latest", read.to_bytes()),
-        ("subscribe", ToReplica::Subscribe.to_bytes()),
+        ("subscribe-to-origins", subscribe.to_bytes()),
         ("frame", frame.to_bytes()),
         ("terms", terms.to_bytes()),
         ("batch", batch.to_bytes()),
@@ -63,9 +66,28 @@ fn frames_for_the_latest_state_are_stable_and_tolerate_newer_fields() {
         ("resume", ToReplica::Resume.to_bytes()),
     ];
     check("announcement", encoded.map(|(name, bytes)| (name, bytes.to_vec())));
-    assert_numbered_compat([read, ToReplica::Subscribe]);
+    assert_numbered_compat([read, subscribe]);
     assert_numbered_compat([frame, terms, batch]);
     assert_record_compat(&head);
+    let of_first_release = ToReplica::from_bytes(&[0x00, 0x98, 0x00]).unwrap();
+    assert_eq!(of_first_release, ToReplica::Subscribe { origins: None });
+}
+
+#[test]
+fn frames_for_lookups_are_stable_and_tolerate_newer_fields() {
+    let conversation = samples::conversation();
+    let current = CurrentHead { vers: Some((300, 299)), last_message_ms: Some(9), arriving_ms: 5 };
+    let stored = StoredHead { conversation, shard: conversation.shard, vers: (300, 299) };
+    let look_up = ToReplica::LookUp { conversations: vec![conversation], reads_times: true };
+    let learn = ToReplica::Learn { heads: vec![stored] };
+    let heads = Announcement::Heads { heads: vec![current], has_failed: false };
+    let encoded =
+        [("look-up", look_up.to_bytes()), ("learn", learn.to_bytes()), ("heads", heads.to_bytes())];
+    check("lookup", encoded.map(|(name, bytes)| (name, bytes.to_vec())));
+    assert_numbered_compat([look_up, learn]);
+    assert_numbered_compat([heads]);
+    assert_record_compat(&current);
+    assert_record_compat(&stored);
 }
 
 #[test]
