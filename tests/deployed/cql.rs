@@ -1,5 +1,6 @@
 //! Tests of the CQL store on a real cluster of three single-server datacenters.
 
+mod cost;
 mod limits;
 mod requests;
 mod scans;

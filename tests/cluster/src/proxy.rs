@@ -29,11 +29,11 @@ const STREAMS_MAX: usize = 32_768;
 /// Counts of the prepared statements that clients have executed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
-    /// A batch counts as one.
+    /// A batch counts as one, for its first statement.
     pub requests: usize,
     pub statements: usize,
-    /// The distinct partitions that each request writes.
-    pub partitions_written: usize,
+    /// The distinct partitions that each request accesses.
+    pub partitions: usize,
 }
 
 /// A handle to a proxy, which runs until the process exits.
@@ -75,7 +75,7 @@ impl Proxy {
         proxy
     }
 
-    /// Returns the counts by the first statement of each request, such as `write shard_log`.
+    /// Returns the counts by operation and table, such as `write shard_log`.
     #[must_use]
     pub fn counts(&self) -> BTreeMap<String, Counts> {
         self.0.state.lock().counts.clone()
@@ -140,10 +140,12 @@ impl Shared {
     fn count(&self, frame: &Frame) -> Option<usize> {
         let mut state = self.state.lock();
         let request = frame.execution(&state.prepared)?;
-        let counts = state.counts.entry(request.label).or_default();
-        counts.requests += 1;
-        counts.statements += request.statements;
-        counts.partitions_written += request.partitions_written;
+        for (n, (label, partitions)) in request.statements.into_iter().enumerate() {
+            let counts = state.counts.entry(label).or_default();
+            counts.requests += usize::from(n == 0);
+            counts.statements += 1;
+            counts.partitions += partitions;
+        }
         Some(request.round_trips)
     }
 

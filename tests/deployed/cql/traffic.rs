@@ -17,12 +17,11 @@ use store_cql::{Scylla, ScyllaOptions};
 use test_cluster::proxy::{self, Counts, Proxy};
 use wire::{Durability, Epoch, RegionId, Slot, ZoneId};
 
+use super::cost::{self, Testbed};
 use super::requests::{frame, group};
 use super::{options, position, shard};
 
 const SENDERS: u32 = 64;
-/// Further senders, whose groups stay empty until the last phase.
-const NEWCOMERS: u32 = 32;
 const MEMBERS: u32 = 5;
 
 /// The parts share one test because each would need ten seconds to start a server.
@@ -30,12 +29,10 @@ const MEMBERS: u32 = 5;
 #[ignore = "ci: cassandra"]
 async fn messages_take_few_requests_and_a_distant_quorum_few_round_trips() {
     // The zone has one region, so its quorum is local.
-    let start = || Deployment::behind_proxy(Duration::ZERO);
-    let Some((deployment, proxy)) = tokio::task::spawn_blocking(start).await.unwrap() else {
-        return;
-    };
-    deployment.until_healthy().await;
-    messages_take_few_requests(&deployment, &proxy).await;
+    let Some(testbed) = Testbed::start().await else { return };
+    let Testbed { deployment, proxy, .. } = &testbed;
+    messages_take_few_requests(deployment, proxy).await;
+    cost::real_traffic_stays_within_its_counts(&testbed).await;
     deployment.nodes.iter().for_each(|node| node.kill());
 
     proxy.set_round_trip(Duration::from_millis(190));
@@ -46,13 +43,13 @@ async fn messages_take_few_requests_and_a_distant_quorum_few_round_trips() {
     options.access.tls = None;
     let narrow = ScyllaOptions { in_flight_max: 1, ..options.clone() };
     let connection = Scylla::connect(options).await.unwrap();
-    a_tail_is_projected_in_one_round_trip(&connection, &proxy).await;
-    concurrent_appends_and_marks_share_requests(&connection, &proxy).await;
-    commits_do_not_wait_for_rows(&Scylla::connect(narrow).await.unwrap(), &proxy).await;
+    a_tail_is_projected_in_one_round_trip(&connection, proxy).await;
+    concurrent_appends_and_marks_share_requests(&connection, proxy).await;
+    commits_do_not_wait_for_rows(&Scylla::connect(narrow).await.unwrap(), proxy).await;
 }
 
 /// Sums a count over the requests whose label starts with `prefix`.
-fn total(proxy: &Proxy, prefix: &str, count: fn(&Counts) -> usize) -> usize {
+pub(super) fn total(proxy: &Proxy, prefix: &str, count: fn(&Counts) -> usize) -> usize {
     let counts = proxy.counts();
     counts.iter().filter(|(label, _)| label.starts_with(prefix)).map(|(_, it)| count(it)).sum()
 }
@@ -86,7 +83,7 @@ impl Sender {
 }
 
 /// Waits until all frames are projected and consumed, and no further frame has been committed.
-async fn until_settled(deployment: &Deployment) {
+pub(super) async fn until_settled(deployment: &Deployment) {
     let core = deployment.nodes_with(NodeRole::Core).next().unwrap();
     eventually("the core to settle", || async {
         let before = core.status().await.ok()?;
@@ -104,10 +101,9 @@ async fn until_settled(deployment: &Deployment) {
 
 async fn messages_take_few_requests(deployment: &Deployment, proxy: &Proxy) {
     let mut senders = Vec::new();
-    for n in 0..SENDERS + NEWCOMERS {
+    for n in 0..SENDERS {
         senders.push(Sender::new(deployment, n).await);
     }
-    let mut newcomers = senders.split_off(SENDERS as usize);
     until_settled(deployment).await;
     proxy.reset();
     // Includes the requests that an idle core makes too.
@@ -115,7 +111,7 @@ async fn messages_take_few_requests(deployment: &Deployment, proxy: &Proxy) {
         until_settled(deployment).await;
         let each = |count| total(proxy, "", count) as f64 / f64::from(messages);
         let (requests, statements) = (each(|it| it.requests), each(|it| it.statements));
-        let partitions = each(|it| it.partitions_written);
+        let partitions = total(proxy, "write", |it| it.partitions) as f64 / f64::from(messages);
         println!(
             "{phase}: {requests:.2} requests, {statements:.1} statements and {partitions:.1} \
              written partitions per message. In total: {:?}",
@@ -137,8 +133,6 @@ async fn messages_take_few_requests(deployment: &Deployment, proxy: &Proxy) {
     let marks = proxy.counts()["write shard_mark"];
     assert!(marks.statements >= 2 * marks.requests, "marks share requests: {marks:?}");
     requests_per_message("40 per second", SENDERS * 2).await;
-    send_40_per_second(&mut newcomers, 4).await;
-    requests_per_message("first four messages at 40 per second", NEWCOMERS * 4).await;
 }
 
 /// Lets the senders take turns until each has sent `messages`.

@@ -40,18 +40,19 @@ impl Proxies {
 }
 
 impl Deployment {
-    /// Starts one core and one edge on their own server, behind a proxy with this round trip. Blocks
-    /// the thread. Returns `None` and prints the reason if this machine cannot run a server.
+    /// Starts an edge and a core with `services` on their own server, behind a proxy. Blocks the
+    /// thread. Returns `None` and prints the reason if this machine cannot run a server.
     #[must_use]
-    pub fn behind_proxy(round_trip: Duration) -> Option<(Self, Proxy)> {
+    pub fn behind_proxy(services: &str) -> Option<(Self, Proxy)> {
         let reaper = Arc::new(Reaper::start());
         let hosts = Arc::new(Hosts::single(reaper.clone()));
         let cluster = Arc::new(Cluster::try_start(&hosts, &reaper)?);
         let server = cluster.nodes[0].plaintext_address().expect("the server was started here");
-        let proxy = Proxy::start(server, round_trip);
+        let proxy = Proxy::start(server, Duration::ZERO);
         let proxies = Some(Arc::new(Proxies { _processes: Vec::new() }));
         let servers = Servers { cluster, hosts, reaper, proxies };
-        Some((Self::start_on(servers, &crate::mesh::load_world("one-region"), None), proxy))
+        let world = crate::mesh::load_world("one-region");
+        Some((Self::start_on(servers, &world, Some(services)), proxy))
     }
 
     /// Returns the prefix of the deployment's keyspaces.

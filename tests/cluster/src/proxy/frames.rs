@@ -18,18 +18,19 @@ pub(super) struct Frame(pub(super) Vec<u8>);
 
 /// A prepared statement.
 pub(super) struct Statement {
-    table: String,
-    is_write: bool,
+    /// The operation and the table, such as `write shard_log`.
+    label: String,
     is_conditional: bool,
     /// The positions of the partition key among the bound values.
     key: Vec<usize>,
+    /// The positions of the lists from which a query selects its partitions.
+    key_lists: Vec<usize>,
 }
 
 /// A request that executes one or more prepared statements.
 pub(super) struct Execution {
-    pub(super) label: String,
-    pub(super) statements: usize,
-    pub(super) partitions_written: usize,
+    /// The label of each statement, with the partitions that no earlier one has accessed.
+    pub(super) statements: Vec<(String, usize)>,
     pub(super) round_trips: usize,
 }
 
@@ -62,8 +63,11 @@ impl Frame {
         let (_kind, id, _flags_and_columns) = (body.take(4)?, body.bytes(2)?, body.take(8)?);
         let key = (0..body.number(4)?).map(|_| body.number(2)).collect::<Option<_>>()?;
         let (keyspace, table) = text.split_whitespace().find_map(|word| word.split_once('.'))?;
-        let (is_write, is_conditional) = (!text.starts_with("SELECT"), text.contains(" IF "));
-        let statement = Statement { table: table.to_owned(), is_write, is_conditional, key };
+        let label =
+            format!("{} {table}", if text.starts_with("SELECT") { "read" } else { "write" });
+        let lists = ["sender IN ?", "part IN ?"].into_iter().filter_map(|list| text.find(list));
+        let key_lists = lists.map(|at| text[..at].matches('?').count()).collect();
+        let statement = Statement { label, is_conditional: text.contains(" IF "), key, key_lists };
         (!keyspace.starts_with("system")).then(|| (id.to_vec(), statement))
     }
 
@@ -83,14 +87,15 @@ impl Frame {
             }
             body.number(2)?
         };
-        let written = bound.iter().filter(|(it, _)| it.is_write).map(|(it, values)| {
-            (&it.table, it.key.iter().map(|&at| values[at]).collect::<Vec<_>>())
+        let (first, mut seen) = (bound.first()?.0, HashSet::new());
+        let statements = bound.iter().map(|(it, values)| {
+            let key: Vec<_> = it.key.iter().map(|&at| values[at]).collect();
+            let lists = it.key_lists.iter().filter_map(|&at| Body(values[at]).number(4));
+            let partitions = if seen.insert((&it.label, key)) { lists.product() } else { 0 };
+            (it.label.clone(), partitions)
         });
-        let first = bound.first()?.0;
         Some(Execution {
-            label: format!("{} {}", if first.is_write { "write" } else { "read" }, first.table),
-            statements: bound.len(),
-            partitions_written: written.collect::<HashSet<_>>().len(),
+            statements: statements.collect(),
             round_trips: usize::from(CROSS_REGION_LEVELS.contains(&level))
                 + usize::from(first.is_conditional),
         })
