@@ -14,22 +14,33 @@ use serde::Serialize;
 use serde_json::Value;
 
 use self::curve::Curve;
-use self::limits::{Fit, SHARDS_PER_CORE};
+use self::limits::{Fit, SHARDS_MAX, SHARDS_PER_CORE};
 use super::range_parser;
 
 const DAY_S: f64 = 86_400.0;
 /// Default value of a zone's `log_days`.
 const LOG_DAYS: f64 = 14.0;
+/// The interval between full backups.
+const BACKUP_DAYS: f64 = 7.0;
 /// A region has at least two nodes per role, so that one can fail.
 const NODES_MIN: f64 = 2.0;
 /// The assumed limit of one shard, whose projections wait for a quorum in other regions.
-const SHARD_MESSAGES_PER_S: f64 = 1_800.0;
-/// A busy shard starts a frame every 10 ms. Below this rate, each message has its own frame.
+const SHARD_CHANGES_PER_S: f64 = 1_800.0;
+/// A busy shard starts a frame every 10 ms. Below this rate, each change has its own frame.
 const SHARD_FRAMES_PER_S: f64 = 100.0;
-/// Store requests that the home region makes for a message, apart from the votes for its frame.
-const STORE_REQUESTS_PER_MESSAGE: f64 = 3.0;
+/// The changes that a message causes, including itself, its receipts and the entries of services.
+/// This and the next two are from the soak suite `cost`.
+const CHANGES_PER_MESSAGE: f64 = 3.8;
+/// The part of them that is in user streams and tables, which stay on the founding shards.
+const FOUNDING_CHANGES_PER_MESSAGE: f64 = 1.6;
+/// Store requests for a message with its receipts, pushes and reads, apart from those for frames.
+const STORE_REQUESTS_PER_MESSAGE: f64 = 11.0;
 /// Store requests that every region makes for a frame: one write and one read of the fence.
 const STORE_REQUESTS_PER_FRAME: f64 = 2.0;
+/// A core remembers 131,072 heads, and needs each for up to 600 ms.
+const CORE_HEADS_PER_S: f64 = 131_072.0 / 0.6;
+/// The number of shards in a world from `hearth admin config world`.
+const FOUNDING_SHARDS_MIN: f64 = 64.0;
 /// Store requests that a shard makes each second without any messages.
 const STORE_REQUESTS_PER_SHARD: f64 = 3.0;
 
@@ -72,12 +83,9 @@ pub struct Options {
     /// Stored conversations, divided by the number of users
     #[arg(long, value_name = "X", default_value_t = 2.0, value_parser = range_parser(0.0, 1e6))]
     conversations: f64,
-    /// Share of the messages that are in direct conversations, from 0 to 1
-    #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = range_parser(0.0, 1.0))]
-    direct: f64,
-    /// The number of shards with which each zone is founded
-    #[arg(long, value_name = "N", default_value_t = 64.0, value_parser = count_parser(1_024.0))]
-    founding_shards: f64,
+    /// The number of shards with which each zone is founded [default: enough for the plan]
+    #[arg(long, value_name = "N", value_parser = count_parser(SHARDS_MAX))]
+    founding_shards: Option<f64>,
     /// CPUs per node
     #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = range_parser(1.0, 1_024.0))]
     node_cpus: f64,
@@ -114,6 +122,19 @@ impl Options {
     /// Returns the messages per second of all regions at the peak.
     fn peak_per_s(&self) -> f64 {
         self.messages_per_day / DAY_S * self.peak
+    }
+
+    /// Returns the value of each zone's `shards` that carries so many changes for each message. A
+    /// failed region's shards move with their load, so a failure does not raise a shard's rate.
+    fn shards_for(&self, changes_per_message: f64) -> f64 {
+        let homes = f64::from(self.regions) * self.zones;
+        let per_shard = SHARD_CHANGES_PER_S * self.utilisation;
+        (self.peak_per_s() * changes_per_message / homes / per_shard).ceil()
+    }
+
+    fn founding_shards(&self) -> f64 {
+        let needed = self.shards_for(CHANGES_PER_MESSAGE).max(limits::sweeps_needed(self));
+        self.founding_shards.unwrap_or_else(|| needed.clamp(FOUNDING_SHARDS_MIN, SHARDS_MAX))
     }
 
     /// Returns the number of durability classes, each of which has its own shards.
@@ -174,11 +195,13 @@ struct Requirements {
     core_cpus: f64,
     edges: f64,
     cores: f64,
-    /// The cost of a message at the rate of one edge, and of one core.
+    /// The cost of a message at the rate of one edge, and of a change at that of one core.
     edge_cpu_us: f64,
     core_cpu_us: f64,
     /// The value for the zone's `shards`.
     shards: f64,
+    /// Whether the zone is too large for `hearth backup` to copy its rows.
+    needs_database_snapshots: bool,
     store_requests_per_s: f64,
     session_memory_gib: f64,
     /// Size of one replica. The store's replication factor determines the number of replicas.
@@ -273,28 +296,33 @@ fn estimate(options: &Options, costs: &Costs) -> Requirements {
     let edges = nodes_for(options, messages_per_s, for_sessions, |rate| {
         costs.edge_cpu_us.cost_us(rate) + deliveries_us
     });
-    let for_shards = (options.mesh_shards(options.founding_shards) / SHARDS_PER_CORE).ceil();
-    let cores =
-        nodes_for(options, messages_per_s, for_shards, |rate| costs.core_cpu_us.cost_us(rate));
+    let [changes_per_s, mesh_changes_per_s] =
+        [messages_per_s, mesh_per_s].map(|rate| rate * CHANGES_PER_MESSAGE);
+    let shards = options.shards_for(CHANGES_PER_MESSAGE).max(options.founding_shards());
+    let for_shards = options.mesh_shards(shards) / SHARDS_PER_CORE;
+    let for_heads = mesh_changes_per_s / CORE_HEADS_PER_S / options.utilisation;
+    let at_least = for_shards.max(for_heads).ceil();
+    let cores = nodes_for(options, changes_per_s, at_least, |rate| costs.core_cpu_us.cost_us(rate));
     let edge_cpu_us = costs.edge_cpu_us.cost_us(messages_per_s / edges);
-    let core_cpu_us = costs.core_cpu_us.cost_us(messages_per_s / cores);
-    // A failed region's shards move with their load, so a failure does not raise a shard's rate.
-    let regions = f64::from(options.regions);
-    let shards = (mesh_per_s / regions / SHARD_MESSAGES_PER_S / options.utilisation).ceil();
-    let shards = (shards.max(cores) / options.zones).ceil().max(options.founding_shards);
-    let frames_per_s = mesh_per_s.min(regions * options.zones * shards * SHARD_FRAMES_PER_S);
+    let core_cpu_us = costs.core_cpu_us.cost_us(changes_per_s / cores);
+    let (regions, shards) =
+        (f64::from(options.regions), shards.max((cores / options.zones).ceil()));
+    let frames_per_s =
+        mesh_changes_per_s.min(regions * options.zones * shards * SHARD_FRAMES_PER_S);
+    let zone_messages = options.messages_per_day * options.history_days / options.zones;
     let stored = costs.history_bytes * options.history_days + costs.log_bytes * LOG_DAYS;
     let gbit_per_s = |bytes: f64| messages_per_s * bytes * 8.0 / 1e9;
     Requirements {
         messages_per_s,
         sessions,
         edge_cpus: messages_per_s * (edge_cpu_us + deliveries_us) / 1e6,
-        core_cpus: messages_per_s * core_cpu_us / 1e6,
+        core_cpus: changes_per_s * core_cpu_us / 1e6,
         edges,
         cores,
         edge_cpu_us,
         core_cpu_us,
         shards,
+        needs_database_snapshots: zone_messages > options.backup_rate * BACKUP_DAYS * DAY_S,
         store_requests_per_s: messages_per_s * STORE_REQUESTS_PER_MESSAGE
             + frames_per_s * STORE_REQUESTS_PER_FRAME
             + options.mesh_shards(shards) / regions * STORE_REQUESTS_PER_SHARD,
@@ -323,7 +351,7 @@ mod tests {
     fn fractions_of_a_tenant_or_of_a_user_are_rejected() {
         assert_eq!(count_parser(1e9)("1.5e3"), Ok(1_500.0));
         assert!(count_parser(1e9)("1.5").is_err());
-        let error = run(&options("--users 10 --messages-per-day 1e10")).unwrap_err();
+        let error = run(&options("--users 10 --messages-per-day 1e12")).unwrap_err();
         assert!(error.to_string().contains("more zones than it has users"), "{error}");
     }
 
@@ -338,10 +366,10 @@ mod tests {
         let requirements =
             estimate(&options("--users 500e6 --messages-per-day 43.2e9 --peak 2"), &costs);
         assert_eq!((requirements.messages_per_s, requirements.sessions), (500_000.0, 50e6));
-        assert_eq!((requirements.edge_cpus, requirements.core_cpus), (20.0, 50.0));
+        assert_eq!((requirements.edge_cpus, requirements.core_cpus.round()), (20.0, 190.0));
         assert_eq!(
             (requirements.edges, requirements.cores),
-            (250.0, 7.0),
+            (250.0, 35.0),
             "the session limit determines the number of edges"
         );
     }
@@ -349,22 +377,28 @@ mod tests {
     #[test]
     fn nodes_are_sized_with_the_cost_at_their_own_rate() {
         let core_cpu_us = Curve(vec![(2_500.0, 1_000.0), (5_000.0, 200.0)]);
-        let options = options("--users 1 --messages-per-day 864e6 --peak 2 --node-cpus 1");
+        let options = options("--users 1 --messages-per-day 227e6 --peak 2 --node-cpus 1");
         let needs = estimate(&options, &Costs { core_cpu_us, ..measured() });
         // The cost at saturation suggests four nodes, but four are no longer saturated.
-        assert_eq!((needs.cores, needs.core_cpu_us, needs.core_cpus), (20.0, 1_000.0, 10.0));
+        assert_eq!(
+            (needs.cores, needs.core_cpu_us, needs.core_cpus.round()),
+            (20.0, 1_000.0, 10.0)
+        );
     }
 
     #[test]
     fn messages_share_frames_only_in_busy_shards() {
-        for (per_day, shards, frames) in [("864e3", 4.0, 15.0), ("1555.2e6", 10.0, 3_000.0)] {
+        for (per_day, shards, frames) in [("864e3", 4.0, 57.0), ("400e6", 10.0, 3_000.0)] {
             let options =
                 options(&format!("--users 1 --messages-per-day {per_day} --founding-shards 4"));
             let needs = estimate(&options, &measured());
             let for_frames = needs.store_requests_per_s
                 - needs.messages_per_s * STORE_REQUESTS_PER_MESSAGE
                 - 2.0 * shards * STORE_REQUESTS_PER_SHARD;
-            assert_eq!((needs.shards, for_frames), (shards, frames * STORE_REQUESTS_PER_FRAME));
+            assert_eq!(
+                (needs.shards, for_frames.round()),
+                (shards, frames * STORE_REQUESTS_PER_FRAME)
+            );
         }
     }
 

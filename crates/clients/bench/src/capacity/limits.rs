@@ -4,28 +4,22 @@
 
 use serde::Serialize;
 
-use super::{Costs, DAY_S, Options, SHARD_MESSAGES_PER_S, estimate};
+use super::{Costs, DAY_S, FOUNDING_CHANGES_PER_MESSAGE, Options, estimate};
 
 /// The round trip to a quorum in other regions.
 const QUORUM_S: f64 = 0.068;
 /// The assumed time of a quorum read within one region.
 const LOCAL_QUORUM_S: f64 = 0.002;
-/// The interval between full backups.
-const BACKUP_DAYS: f64 = 7.0;
-/// A sweep visits 32 conversations at a time, and each takes at least two quorum reads.
+/// The sweep of each founding shard visits 32 conversations at a time, and each takes at least two quorum reads.
 const SWEEP_CONVERSATIONS_PER_READ: f64 = 32.0 / 2.0;
 const SWEEP_S: f64 = DAY_S / 2.0;
-/// A core remembers 131,072 heads, and needs each for up to 600 ms.
-const HEADS_PER_S: f64 = 131_072.0 / 0.6;
 /// The world file's bounds on `shards` and `cores`.
-const SHARDS_MAX: f64 = 1_024.0;
-const CORES_MAX: f64 = 64.0;
+pub(super) const SHARDS_MAX: f64 = 1_024.0;
+const CORES_MAX: f64 = 1_024.0;
 /// Services leave a quarter of a link's channels to the shards.
 pub(super) const SHARDS_PER_CORE: f64 = mesh::CHANNELS_PER_LINK as f64 / 4.0;
 /// The largest world that has been started.
 const TENANTS_TESTED: f64 = 10_000.0;
-/// The number of users that one edge, or the hub of another region, can watch at a presence hub.
-const HUB_WATCHES: f64 = 1e6;
 
 /// The unit that must be divided to get below a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -96,8 +90,8 @@ pub(super) struct Fit {
 impl Fit {
     pub(super) fn new(options: &Options, costs: &Costs) -> anyhow::Result<Self> {
         anyhow::ensure!(
-            options.mesh_shards(options.founding_shards) <= CORES_MAX * SHARDS_PER_CORE,
-            "one zone would have more shards than a mesh can serve; lower --founding-shards"
+            parts(&mesh_limits(&options.part(f64::INFINITY, 1.0), costs)) <= 1.0,
+            "one zone would need more nodes than a mesh can have; lower --founding-shards or --regions"
         );
         let mut limits = zone_limits(options, costs);
         let zones_min = parts(&limits);
@@ -131,54 +125,34 @@ fn parts(limits: &[Limit]) -> f64 {
     limits.iter().map(Limit::ratio).fold(1.0, f64::max).ceil()
 }
 
+/// Returns how many retention sweeps must run at once in each zone. Each founding shard has one.
+pub(super) fn sweeps_needed(options: &Options) -> f64 {
+    let read_s = if options.regions == 1 { LOCAL_QUORUM_S } else { QUORUM_S };
+    let swept = if options.no_retention { 0.0 } else { options.users * options.conversations };
+    (swept / options.zones / (SWEEP_CONVERSATIONS_PER_READ / read_s * SWEEP_S)).ceil()
+}
+
 fn zone_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
-    let limit = |name: &str, needed, limit| Limit::derived(Scope::Zone, name, needed, limit);
-    let stored = options.messages_per_day * options.history_days;
-    let stored_max = options.backup_rate * BACKUP_DAYS * DAY_S;
-    let rate = (stored / (BACKUP_DAYS * DAY_S)).ceil();
-    let days = (stored_max / options.messages_per_day).floor();
-    let days = if days >= 1.0 { format!(" {days}") } else { String::new() };
-    let backup_remedy = format!(
-        "store less (--history-days{days}) or back up {:.1} times as fast (--backup-rate {rate})",
-        (rate / options.backup_rate * 10.0).ceil() / 10.0
-    );
-    let direct = options.peak_per_s() * options.direct;
-    let direct_per_shard = f64::from(options.regions) * SHARD_MESSAGES_PER_S * options.utilisation;
-    let shards = (direct / direct_per_shard).ceil().min(SHARDS_MAX);
-    let mut limits = vec![
-        limit("messages in a weekly full backup", stored, stored_max).with_remedy(&backup_remedy),
-        limit(
-            &format!("direct messages/s on {} founding shards", options.founding_shards),
-            direct,
-            options.founding_shards * direct_per_shard,
-        )
-        .with_remedy(&format!("found the zone with more shards (--founding-shards {shards})")),
-        limit("shards per home region", estimate(options, costs).shards, SHARDS_MAX),
-    ];
-    if !options.no_retention {
-        let read_s = if options.regions == 1 { LOCAL_QUORUM_S } else { QUORUM_S };
-        let sweep = limit(
-            "conversations in a retention sweep",
-            options.users * options.conversations,
-            SWEEP_CONVERSATIONS_PER_READ / read_s * SWEEP_S,
-        );
-        limits.push(sweep.with_remedy("set no retention policy (--no-retention)"));
-    }
-    limits
+    let on_founding_shards = |name, needed: f64| {
+        let limit = Limit::derived(Scope::Zone, name, needed, options.founding_shards());
+        let remedy = format!("found the zone with more shards (--founding-shards {needed})");
+        if needed <= SHARDS_MAX { limit.with_remedy(&remedy) } else { limit }
+    };
+    let shards = estimate(options, costs).shards;
+    vec![
+        on_founding_shards(
+            "founding shards for streams and tables",
+            options.shards_for(FOUNDING_CHANGES_PER_MESSAGE),
+        ),
+        on_founding_shards("founding shards for retention sweeps", sweeps_needed(options)),
+        Limit::derived(Scope::Zone, "shards per home region", shards, SHARDS_MAX),
+    ]
 }
 
 fn mesh_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
     let limit = |name, needed, limit| Limit::derived(Scope::Mesh, name, needed, limit);
     let (needs, regions) = (estimate(options, costs), f64::from(options.regions));
-    let watched = needs.sessions / if options.regions == 1 { needs.edges } else { 1.0 };
     vec![
-        limit("users whose presence one edge watches", watched.min(options.users), HUB_WATCHES),
-        limit("messages/s at peak", options.peak_per_s(), HEADS_PER_S),
-        limit(
-            "shards of all zones",
-            options.mesh_shards(needs.shards),
-            CORES_MAX * SHARDS_PER_CORE,
-        ),
         limit("edge nodes per region", needs.edges, mesh::EDGES_MAX as f64)
             .with_remedy("use larger edges (--edge-sessions, --node-cpus)"),
         limit("core nodes per region", needs.cores, CORES_MAX)
@@ -202,18 +176,20 @@ mod tests {
     }
 
     #[test]
-    fn a_small_plan_fits_in_one_zone() {
-        let fit = fit("--users 1e5 --messages-per-day 1e6");
-        assert_eq!((fit.first_exceeded, fit.zones, fit.meshes), (None, 1.0, 1.0));
+    fn a_small_plan_and_500_million_users_fit_in_one_zone() {
+        for plan in ["1e5 --messages-per-day 1e6", "500e6 --messages-per-day 40e9"] {
+            let fit = fit(&format!("--users {plan}"));
+            assert_eq!((fit.first_exceeded, fit.zones, fit.meshes), (None, 1.0, 1.0));
+        }
     }
 
     #[test]
     fn the_first_exceeded_limit_determines_the_zones_or_meshes() {
         for (plan, name, zones, meshes) in [
-            ("1 --messages-per-day 1e8", "backup", 3.0, 1.0),
-            ("1e7 --messages-per-day 1 --online 0", "retention", 2.0, 1.0),
-            ("1 --messages-per-day 2e9 --history-days 1 --founding-shards 4", "founding", 2.0, 1.0),
-            ("1e4 --messages-per-day 1 --edge-sessions 1", "edge nodes", 4.0, 4.0),
+            ("1 --messages-per-day 1e11", "shards per home", 3.0, 1.0),
+            ("1e8 --messages-per-day 1 --online 0 --founding-shards 10", "retention", 2.0, 1.0),
+            ("1 --messages-per-day 1e9 --founding-shards 4", "streams", 3.0, 1.0),
+            ("1e4 --messages-per-day 1 --edge-sessions 1 --online 0.4", "edge nodes", 2.0, 2.0),
             ("1 --messages-per-day 1 --tenants 10001", "tenants", 2.0, 2.0),
         ] {
             let fit = fit(&format!("--users {plan}"));
@@ -228,7 +204,7 @@ mod tests {
     #[test]
     fn every_part_of_a_divided_plan_fits() {
         for plan in [
-            "5e8 --messages-per-day 4e10",
+            "5e9 --messages-per-day 4e11",
             "1 --messages-per-day 1e10",
             "1e11 --messages-per-day 1e14",
         ] {
@@ -242,11 +218,11 @@ mod tests {
     #[test]
     fn a_plan_fits_with_the_suggested_option() {
         for (plan, option) in [
-            ("1e6 --messages-per-day 50e6", "--history-days 349"),
-            ("1e6 --messages-per-day 50e6", "--backup-rate 30176"),
-            ("1e7 --messages-per-day 1", "--no-retention"),
+            ("1 --messages-per-day 1e9", "--founding-shards 11"),
+            ("1e8 --messages-per-day 1", "--founding-shards 20"),
         ] {
-            let remedy = fit(&format!("--users {plan}")).limits.remove(0).remedy.unwrap();
+            let too_few = fit(&format!("--users {plan} --founding-shards 4"));
+            let remedy = too_few.limits[0].remedy.as_ref().unwrap();
             assert!(remedy.contains(option), "{remedy}");
             assert_eq!(fit(&format!("--users {plan} {option}")).first_exceeded, None);
         }

@@ -2,8 +2,9 @@
 
 use super::limits::{Basis, Fit, Scope};
 use super::{
-    Costs, DAY_S, Options, Requirements, SHARD_FRAMES_PER_S, SHARD_MESSAGES_PER_S,
-    STORE_REQUESTS_PER_FRAME, STORE_REQUESTS_PER_MESSAGE, STORE_REQUESTS_PER_SHARD,
+    CHANGES_PER_MESSAGE, Costs, DAY_S, Options, Requirements, SHARD_CHANGES_PER_S,
+    SHARD_FRAMES_PER_S, STORE_REQUESTS_PER_FRAME, STORE_REQUESTS_PER_MESSAGE,
+    STORE_REQUESTS_PER_SHARD,
 };
 
 /// The largest plan for which a team's server is suggested.
@@ -123,12 +124,15 @@ fn requirements(fit: &Fit, options: &Options, needs: &Requirements) -> String {
         row("traffic to clients", needs.egress_gbit_per_s * 1e9, bit_rate),
         row("traffic to other regions", needs.ocean_gbit_per_s * 1e9, bit_rate),
     ]);
+    if needs.needs_database_snapshots {
+        text += "\nThe zone is too large for `hearth backup` to copy in a week: use --snapshot-command.";
+    }
     text
 }
 
 fn assumptions(options: &Options, costs: &Costs, needs: &Requirements) -> String {
     let Options { peak, online, receivers, history_days, node_cpus, .. } = options;
-    let Options { conversations, direct, founding_shards, .. } = options;
+    let (conversations, founding_shards) = (options.conversations, options.founding_shards());
     let Requirements { edge_cpu_us, core_cpu_us, .. } = needs;
     let Costs { delivery_cpu_us, session_kib, .. } = costs;
     let Costs { delivery_bytes, crossing_bytes, history_bytes, log_bytes, .. } = costs;
@@ -139,19 +143,20 @@ fn assumptions(options: &Options, costs: &Costs, needs: &Requirements) -> String
         "Assumptions:
   {mean} messages per second on average, {peak} times that at peak; {receivers} receivers per message, spread over all regions
   {online} sessions per user, {edge_sessions} per edge; {node_cpus} CPUs per node at {percent:.0} % utilisation; {history_days} days of history
-  {conversations} conversations per user; {direct} of the messages are direct; {founding_shards} founding shards (a world that sets none has 4)
+  {conversations} conversations per user; {founding_shards} founding shards (a world that sets none has 4)
   a backup copies {backup_rate} messages per second; for a database cluster, treat the default as an upper bound
 
 Unit costs (measured):
-  per message: {edge_cpu_us:.0} us of edge CPU, {core_cpu_us:.0} us of core CPU at each node's rate; {history_bytes:.0} bytes of history, {log_bytes:.0} of log, {crossing_bytes:.0} per cross-region transfer
+  per message: {edge_cpu_us:.0} us of edge CPU, {core_cpu_us:.0} us of core CPU per change at each node's rate; {history_bytes:.0} bytes of history, {log_bytes:.0} of log, {crossing_bytes:.0} per cross-region transfer
+  per message with its receipts, pushes and reads: {CHANGES_PER_MESSAGE} changes, {STORE_REQUESTS_PER_MESSAGE} store requests apart from frames
   per delivery: {delivery_cpu_us:.1} us, {delivery_bytes:.0} bytes; per session: {session_kib:.1} KiB
 
 Unit costs (derived):
-  store: {STORE_REQUESTS_PER_MESSAGE} requests per message, {STORE_REQUESTS_PER_FRAME} per frame in every region, and {STORE_REQUESTS_PER_SHARD} per second for each shard
-  per shard: up to {SHARD_MESSAGES_PER_S} messages and {SHARD_FRAMES_PER_S} frames per second
+  store: {STORE_REQUESTS_PER_FRAME} requests per frame in every region, and {STORE_REQUESTS_PER_SHARD} per second for each shard
+  per shard: up to {SHARD_CHANGES_PER_S} changes and {SHARD_FRAMES_PER_S} frames per second
 
 Not included:
-  the CPUs of database servers and idle nodes, core caches, reads, receipts, presence and services
+  the CPUs of database servers and services, core caches, presence, and the links between nodes, which grow with their number
   the disk that cold history saves (`archive_after_days`)
   two limits of the database: a purge repairs and compacts every server, and every frame reads a shared partition of `shard_fence`
 The built-in costs and backup rate were measured on a machine with two CPUs and the embedded store."
