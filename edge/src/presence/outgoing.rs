@@ -1,4 +1,4 @@
-//! What an edge has to send to each hub of one region.
+//! Queues the frames for each hub of one region.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -133,9 +133,10 @@ pub(super) fn sweeps_needed(options: &Options) -> f64 {
 }
 
 fn zone_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
+    let enough = Options { founding_shards: None, ..options.clone() }.founding_shards();
+    let remedy = format!("found the zone with more shards (--founding-shards {enough})");
     let on_founding_shards = |name, needed: f64| {
         let limit = Limit::derived(Scope::Zone, name, needed, options.founding_shards());
-        let remedy = format!("found the zone with more shards (--founding-shards {needed})");
         if needed <= SHARDS_MAX { limit.with_remedy(&remedy) } else { limit }
     };
     let shards = estimate(options, costs).shards;
@@ -145,7 +146,8 @@ fn zone_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
             options.shards_for(FOUNDING_CHANGES_PER_MESSAGE),
         ),
         on_founding_shards("founding shards for retention sweeps", sweeps_needed(options)),
-        Limit::derived(Scope::Zone, "shards per home region", shards, SHARDS_MAX),
+        Limit::derived(Scope::Zone, "shards per home region", shards, SHARDS_MAX)
+            .with_remedy("use more regions (--regions)"),
     ]
 }
 
@@ -157,7 +159,8 @@ fn mesh_limits(options: &Options, costs: &Costs) -> Vec<Limit> {
             .with_remedy("use larger edges (--edge-sessions, --node-cpus)"),
         limit("core nodes per region", needs.cores, CORES_MAX)
             .with_remedy("use larger nodes (--node-cpus)"),
-        limit("nodes", (needs.edges + needs.cores) * regions, mesh::NODES_MAX as f64),
+        limit("nodes", (needs.edges + needs.cores) * regions, mesh::NODES_MAX as f64)
+            .with_remedy("use larger edges (--edge-sessions, --node-cpus)"),
         Limit { basis: Basis::Measured, ..limit("tenants", options.tenants, TENANTS_TESTED) }
             .with_remedy(
                 "test your number of tenants: a mesh accepts more than have been measured",
@@ -218,8 +221,8 @@ mod tests {
     #[test]
     fn a_plan_fits_with_the_suggested_option() {
         for (plan, option) in [
-            ("1 --messages-per-day 1e9", "--founding-shards 11"),
-            ("1e8 --messages-per-day 1", "--founding-shards 20"),
+            ("1 --messages-per-day 1e9", "--founding-shards 64"),
+            ("5e8 --messages-per-day 1", "--founding-shards 99"),
         ] {
             let too_few = fit(&format!("--users {plan} --founding-shards 4"));
             let remedy = too_few.limits[0].remedy.as_ref().unwrap();

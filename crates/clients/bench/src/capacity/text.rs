@@ -1,5 +1,7 @@
 //! Formats an estimate for the terminal.
 
+use std::collections::BTreeSet;
+
 use super::limits::{Basis, Fit, Scope};
 use super::{
     CHANGES_PER_MESSAGE, Costs, DAY_S, Options, Requirements, SHARD_CHANGES_PER_S,
@@ -61,7 +63,8 @@ fn verdict(fit: &Fit, options: &Options) -> String {
     } else {
         lines.push("A tenant cannot span zones, so the largest one must fit in one zone.".into());
     }
-    let remedies: Vec<_> = fit.limits.iter().filter_map(|it| it.remedy.as_deref()).collect();
+    let remedies = BTreeSet::from_iter(fit.limits.iter().filter_map(|it| it.remedy.as_deref()));
+    let remedies = Vec::from_iter(remedies);
     if !remedies.is_empty() {
         lines.push(format!("\nTo exceed fewer limits:\n  {}", remedies.join("\n  ")));
     }
@@ -132,7 +135,8 @@ fn requirements(fit: &Fit, options: &Options, needs: &Requirements) -> String {
 
 fn assumptions(options: &Options, costs: &Costs, needs: &Requirements) -> String {
     let Options { peak, online, receivers, history_days, node_cpus, .. } = options;
-    let (conversations, founding_shards) = (options.conversations, options.founding_shards());
+    let (conversations, founding_shards) =
+        (options.conversations, options.founding_shards.unwrap_or(needs.shards));
     let Requirements { edge_cpu_us, core_cpu_us, .. } = needs;
     let Costs { delivery_cpu_us, session_kib, .. } = costs;
     let Costs { delivery_bytes, crossing_bytes, history_bytes, log_bytes, .. } = costs;
