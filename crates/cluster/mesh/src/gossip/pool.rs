@@ -162,7 +162,7 @@ impl Pool {
             let result = self.foca.change_identity(raised, &mut self.effects);
             log_error(result, "failed to raise the incarnation");
         }
-        self.name_higher_incarnation(&header.src);
+        self.name_higher_incarnation(&header);
         if header.dst != *self.me() {
             // The datagram is addressed to an old identity of this node, so foca drops it. If both
             // nodes changed at the same time, each would keep addressing the other's old identity
@@ -176,9 +176,15 @@ impl Pool {
         Ok(declares_me_dead)
     }
 
-    /// If this node remembers a higher incarnation of `sender`, addresses a datagram to that one, so
-    /// that the sender can overtake it.
-    fn name_higher_incarnation(&mut self, sender: &Member) {
+    /// If this node remembers a higher incarnation of the sender, addresses a datagram to that one,
+    /// so that the sender can overtake it.
+    fn name_higher_incarnation(&mut self, header: &foca::Header<Member>) {
+        // A sender whose clock is too far behind cannot overtake. Responding to its response, or to
+        // a datagram of this kind, would then never end.
+        if header.message == foca::Message::Feed || header.dst.incarnation > self.me().incarnation {
+            return;
+        }
+        let sender = &header.src;
         let is_higher =
             |known: &&Member| known.node == sender.node && known.incarnation > sender.incarnation;
         let known = self.foca.iter_membership_state().map(foca::Member::id).find(is_higher);

@@ -24,7 +24,7 @@ impl LocalView for Trusting {
 
 /// Delivers datagrams between the pools until neither has anything left to send.
 fn exchange(pools: &mut [Pool; 2]) {
-    loop {
+    for _ in 0..10 {
         let mut datagrams = Vec::new();
         for pool in pools.iter_mut() {
             let from = pool.me().node.clone();
@@ -38,6 +38,7 @@ fn exchange(pools: &mut [Pool; 2]) {
             assert!(receiver.receive(&from, &datagram[1..], &Trusting).is_ok());
         }
     }
+    panic!("the pools answer each other without end");
 }
 
 fn joined() -> [Pool; 2] {
@@ -129,5 +130,21 @@ async fn one_exchange_admits_a_node_whose_previous_run_had_a_fast_clock() {
             assert_eq!(pools[1].members().collect::<Vec<_>>(), [&seed]);
             assert!(pools[1].me().started_as(incarnation));
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn incarnations_that_cannot_be_overtaken_cause_no_endless_exchange() {
+    for ahead in [&[0][..], &[0, 1]] {
+        let mut pools = joined();
+        for &n in ahead {
+            let earlier = Member { incarnation: u64::MAX / 2, ..pools[1 - n].me().clone() };
+            let pool = &mut pools[n];
+            let updates = std::iter::once(foca::Member::alive(earlier));
+            pool.foca.apply_many(updates, false, &mut pool.effects).unwrap();
+        }
+        let seed = pools[0].me().clone();
+        pools[1].foca.announce(seed, &mut pools[1].effects).unwrap();
+        exchange(&mut pools);
     }
 }
