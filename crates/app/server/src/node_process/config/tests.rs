@@ -81,7 +81,7 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
         ),
         (
             "[mesh]\nwithhold_features = [\"wings\"]",
-            "unknown variant `wings`, expected `test` or `direct-homes`",
+            "unknown variant `wings`, expected one of `test`, `direct-homes`, `presence-ring`",
         ),
         ("[log]\nformat = \"xml\"", "expected `text` or `json`"),
         ("[shutdown]\ndrain_timeout_s = -1", "\"drain_timeout_s\""),
