@@ -21,12 +21,6 @@ const ADDRESS: [u8; 4] = [127, 0, 100, 1];
 /// Number of messages per user and measurement. `HEARTH_HONEST_MESSAGES` overrides it. A
 /// measurement is long enough for flooding sessions to be closed and to reconnect.
 const MESSAGES: usize = 200;
-/// The tolerated ratio of p99 during an attack to p99 before it. `HEARTH_ATTACK_SLOWDOWN` overrides
-/// it, for machines that are too busy to measure.
-const SLOWDOWN_MAX: f64 = 3.0;
-/// The highest ratio of p99 to p50 in a valid baseline.
-const BASELINE_TAIL_MAX: u32 = 5;
-const BASELINE_ATTEMPTS: usize = 5;
 /// Interval between two messages, to stay below the limit of twenty per second.
 const PAUSE: Duration = Duration::from_millis(55);
 
@@ -40,7 +34,6 @@ pub(super) fn own_thread() -> Runtime {
 
 pub(super) struct LegitimateUsers {
     users: Vec<LegitimateUser>,
-    slowdowns: Vec<(String, f64)>,
 }
 
 struct LegitimateUser {
@@ -81,7 +74,7 @@ impl LegitimateUsers {
                 sent: 0,
             });
         }
-        Self { users, slowdowns: Vec::new() }
+        Self { users }
     }
 
     /// Returns the user ids.
@@ -109,24 +102,8 @@ impl LegitimateUsers {
         Latencies { p50: percentile(50), p99: percentile(99), max: percentile(100) }
     }
 
-    /// Measures the latency without an attack. A stall of the machine would let any attack pass, so
-    /// a measurement with a long tail is repeated.
-    pub(super) async fn measure_baseline(&mut self) -> Latencies {
-        for _ in 0..BASELINE_ATTEMPTS {
-            let latencies = self.send_messages().await;
-            if latencies.p99 <= latencies.p50 * BASELINE_TAIL_MAX {
-                return latencies;
-            }
-        }
-        panic!("the machine is too noisy to measure a baseline");
-    }
-
-    pub(super) fn record_slowdown(&mut self, label: &str, ratio: f64) {
-        self.slowdowns.push((label.to_owned(), ratio));
-    }
-
     /// Asserts, over new connections, that the history contains every message exactly once and in
-    /// order, and that no attack slowed the users too much.
+    /// order.
     pub(super) async fn assert_unharmed(&self) {
         for user in &self.users {
             let messages = user.history().await;
@@ -134,10 +111,6 @@ impl LegitimateUsers {
             let sent: Vec<_> = (1..=user.sent).map(|n| format!("honest {n}")).collect();
             assert_eq!(stored, sent);
         }
-        let max = std::env::var("HEARTH_ATTACK_SLOWDOWN")
-            .map_or(SLOWDOWN_MAX, |max| max.parse().unwrap());
-        let harmful: Vec<_> = self.slowdowns.iter().filter(|(_, ratio)| *ratio > max).collect();
-        assert!(harmful.is_empty(), "p99 grew more than {max} times: {harmful:?}");
     }
 }
 
