@@ -343,7 +343,8 @@ impl Pool {
         for to in &members {
             for subject in members.iter().filter(|subject| subject.node != to.node) {
                 let later = Member { incarnation: subject.incarnation + 1, ..subject.clone() };
-                let highest = Member { incarnation: u64::MAX, ..subject.clone() };
+                // Other nodes vouch for a dead member, unless it has left on purpose.
+                let highest = Member { incarnation: u64::MAX, draining: true, ..subject.clone() };
                 let rumor = [
                     foca::Member::new(subject.clone(), foca::Incarnation::MAX, State::Down),
                     foca::Member::new(later, 0, State::Down),
