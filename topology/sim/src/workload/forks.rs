@@ -30,6 +30,8 @@ const FAILED_OVER: Duration = Duration::from_millis(20_000);
 const LAGGING: Duration = Duration::from_millis(28_100);
 /// Time allowed for the announcement of a change to reach every region.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(300);
+/// Short enough for a distant node to expire a group's first message before the partition.
+const RETENTION: Duration = Duration::from_secs(3);
 /// Maximum number of frames read from a shard's log.
 const FRAMES_MAX: usize = 10_000;
 
@@ -163,13 +165,13 @@ impl Group {
     }
 
     /// The sweep continues during the partition only if none of its tables is homed in the isolated
-    /// region. Their homes depend on the name of the tenant.
+    /// region. Their homes depend on the name of the tenant and on the group's ID.
     async fn expire(&self) -> anyhow::Result<()> {
         let Regions { home, successor, .. } = &self.regions;
-        let (id, keep_s) = (self.id.to_string(), STRANDING.saturating_sub(REPLICATING).as_secs());
-        self.set_retention(json!({"conversations": {id: keep_s}})).await?;
+        let id = self.id.to_string();
+        self.set_retention(json!({"conversations": {id: RETENTION.as_secs()}})).await?;
         // The expiry of the first message makes the owner learn that this one is replicated.
-        self.wait_until(REPLICATING).await;
+        self.wait_until(STRANDING.saturating_sub(RETENTION)).await;
         self.send(home, "second", 2).await?;
         self.wait_until(BEFORE_LOSS).await;
         let before = self.history(home, &self.bob).await?;
