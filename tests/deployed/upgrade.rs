@@ -1,23 +1,18 @@
-//! Upgrades from the last release to this build, and rollbacks. `tests/soak upgrade` builds the
-//! release and sets `HEARTH_RELEASE_BIN`.
+//! Upgrades from the last release to this build, and rollbacks.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use hearth_stories::deployment::{Deployment, Node, NodeRole, REGIONS};
 use hearth_stories::doctor::failed_checks;
 use hearth_stories::load::{Load, Pace};
-use hearth_stories::mesh::{Mesh, hearth};
+use hearth_stories::mesh::{Mesh, hearth, released_hearth};
 use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
-
-/// Returns the binary of the last release, or this build if there is no release.
-fn release() -> PathBuf {
-    std::env::var_os("HEARTH_RELEASE_BIN").map_or_else(|| hearth().to_owned(), PathBuf::from)
-}
+use wire::version::Feature;
 
 /// A single-region group in which each version writes, edits and searches.
 struct Diary {
@@ -59,10 +54,46 @@ impl Diary {
     }
 }
 
+/// Direct conversations, each opened by another mix of versions.
+#[derive(Default)]
+struct Pairs(Vec<String>);
+
+impl Pairs {
+    fn user(deployment: &Deployment, pair: usize, side: usize) -> User {
+        let edge = deployment.edges_from(1).swap_remove((pair + side) % REGIONS.len());
+        User::with_token(edge, deployment.token("demo", &format!("pair-{pair}-{side}"), &[]))
+    }
+
+    /// Adds a pair in two regions, which has the same inbox entry and sees each other's presence.
+    async fn add(&mut self, deployment: &Deployment) {
+        let pair = self.0.len();
+        let [sender, receiver] = [0, 1].map(|side| Self::user(deployment, pair, side));
+        let id = sender.direct(&format!("pair-{pair}-1")).await;
+        assert_eq!(sender.send(&id, "hello").await, 1);
+        eventually("an unread message", || async {
+            let entry = receiver.get("/v1/inbox").await["conversations"][0].take();
+            (entry["conversation_id"] == id && entry["unread"] == 1).then_some(())
+        })
+        .await;
+        sender.show_presence("everyone").await;
+        let _session = sender.connect().await;
+        receiver.wait_until_sees(&format!("pair-{pair}-0"), "online").await;
+        self.0.push(id);
+    }
+
+    async fn assert_found(&self, deployment: &Deployment) {
+        for (pair, id) in self.0.iter().enumerate() {
+            let receiver = Self::user(deployment, pair, 1);
+            assert_eq!(receiver.direct(&format!("pair-{pair}-0")).await, *id);
+            assert_eq!(receiver.message(id, 1).await["body"], "hello");
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
 async fn the_release_and_this_build_open_each_others_data_directory() {
-    let release = release();
+    let release = released_hearth();
     let mut mesh = Mesh::up_with_program(&release);
     let mut diary = Diary::create(&mesh.edge(REGIONS[0]), mesh.token("ann")).await;
     diary.write(&mesh.edge(REGIONS[0])).await;
@@ -80,7 +111,7 @@ async fn the_release_and_this_build_open_each_others_data_directory() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
 async fn a_direct_conversation_of_the_release_keeps_its_id_and_its_blocks() {
-    let release = release();
+    let release = released_hearth();
     let mut mesh = Mesh::up_with_program(&release);
     let user = |mesh: &Mesh, n: usize, name: &str| User::new(mesh, REGIONS[n], "demo", name);
     let id = user(&mesh, 0, "ann").direct("bob").await;
@@ -103,8 +134,8 @@ async fn a_direct_conversation_of_the_release_keeps_its_id_and_its_blocks() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
-async fn a_rolling_upgrade_from_the_release_and_its_rollback_lose_nothing() {
-    let release = release();
+async fn a_rolling_upgrade_and_its_rollbacks_half_way_and_at_the_end_lose_nothing() {
+    let release = released_hearth();
     let Some(deployment) = tokio::task::spawn_blocking(Deployment::start).await.unwrap() else {
         return;
     };
@@ -119,16 +150,28 @@ async fn a_rolling_upgrade_from_the_release_and_its_rollback_lose_nothing() {
     assert_eq!(doctor(&deployment, &deployment.nodes[0]), expected);
     apply_in_all_regions(&deployment);
     assert!(!has_pending_migration(&deployment));
-    for (name, program) in [("upgrade", hearth()), ("rollback", release.as_path())] {
+    let (all, mut pairs) = (&deployment.nodes[..], Pairs::default());
+    // This ends within a region, whose cores then have different versions.
+    let half = &all[..all.len() / 2];
+    for (name, nodes, program, withheld) in [
+        ("half an upgrade", half, hearth(), &[][..]),
+        ("its rollback", half, &release, &[]),
+        ("a full upgrade", all, hearth(), &[Feature::DirectHomes]),
+        ("its rollback", all, &release, &[]),
+        ("the final upgrade", all, hearth(), &[]),
+    ] {
         let started = Instant::now();
-        for node in &deployment.nodes {
+        for node in nodes {
+            node.withhold(withheld);
             replace(&deployment, node, program).await;
+            pairs.add(&deployment).await;
             let replaced = Instant::now();
             for (group, edge) in load.groups.iter().zip(deployment.edges_from(1)) {
                 load.until_acked(group.home, replaced).await;
                 diary.write(&edge).await;
             }
         }
+        pairs.assert_found(&deployment).await;
         let pause = load.groups.iter().map(|it| load.longest_stall(it.home, started)).max();
         println!("{name}: the longest pause of a writer was {:.2?}", pause.unwrap());
         for node in deployment.nodes_of(1) {

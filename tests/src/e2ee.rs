@@ -1,5 +1,7 @@
 //! A device with keys, which uses the Rust SDK.
 
+mod driver;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +17,7 @@ use wire::client::http::{ChangeMembers, CreateGroup};
 use wire::client::mls::Encryption;
 use wire::{ConversationId, UserId};
 
+pub use self::driver::Driver;
 use crate::HANG_TIMEOUT;
 use crate::mesh::Mesh;
 use crate::user::User;

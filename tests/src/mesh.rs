@@ -52,6 +52,19 @@ pub fn hearth() -> &'static Path {
     })
 }
 
+/// Returns the source tree of the last release, in which `tests/soak upgrade` has built the programs
+/// and the TypeScript SDK.
+#[must_use]
+pub fn release_source() -> PathBuf {
+    std::env::var_os("HEARTH_RELEASE_SOURCE").expect("run `tests/soak upgrade`").into()
+}
+
+/// Returns the binary of the last release.
+#[must_use]
+pub fn released_hearth() -> PathBuf {
+    release_source().join("target/debug/hearth")
+}
+
 /// Makes every purge of a world's first zone move all full buckets to cold history.
 #[must_use]
 pub fn with_cold_history(world: &str) -> String {

@@ -4,6 +4,7 @@ mod app_keys;
 mod cold_history;
 mod https;
 mod server;
+mod upgrade;
 
 use std::fs;
 

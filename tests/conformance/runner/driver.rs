@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use hearth_stories::HANG_TIMEOUT;
+use hearth_stories::mesh::release_source;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
@@ -20,6 +21,10 @@ pub(crate) enum Runtime {
     Page {
         chromium: PathBuf,
     },
+    /// The Rust SDK of the last release.
+    ReleasedRust,
+    /// The TypeScript SDK of the last release, in Node.
+    ReleasedNode,
     /// A mutated TypeScript SDK, which runs in Node.
     Mutant(Mutant),
 }
@@ -48,19 +53,29 @@ impl Runtime {
             Self::Deno => "deno",
             Self::Bun => "bun",
             Self::Page { .. } => "page",
+            Self::ReleasedRust => "released-rust",
+            Self::ReleasedNode => "released-node",
             Self::Mutant(mutant) => &mutant.name,
         }
+    }
+
+    /// Returns false for a scenario that is newer than the SDK.
+    pub(crate) fn supports(&self, scenario: &str) -> bool {
+        !matches!(self, Self::ReleasedRust | Self::ReleasedNode)
+            || released_suite().join(format!("scenarios/{scenario}.json")).exists()
     }
 
     fn command(&self, scratch: &Path) -> Command {
         const SCRIPT: &str = "drivers/process.js";
         let mut command = Command::new(match self {
-            Self::Rust => env!("CARGO_BIN_EXE_conformance-driver"),
-            Self::Deno | Self::Bun => self.name(),
-            Self::Node | Self::Page { .. } | Self::Mutant(_) => "node",
+            Self::Rust => env!("CARGO_BIN_EXE_conformance-driver").into(),
+            Self::ReleasedRust => release_source().join("target/debug/conformance-driver"),
+            Self::Deno | Self::Bun => self.name().into(),
+            Self::Node | Self::ReleasedNode | Self::Page { .. } | Self::Mutant(_) => "node".into(),
         });
         match self {
-            Self::Rust => command.arg(scratch),
+            Self::Rust | Self::ReleasedRust => command.arg(scratch),
+            Self::ReleasedNode => command.arg(released_suite().join(SCRIPT)).arg(scratch),
             Self::Node | Self::Bun => command.arg(SCRIPT).arg(scratch),
             Self::Deno => command
                 .args(["run", "--allow-all", "--no-lock", SCRIPT])
@@ -141,6 +156,10 @@ fn spawn(command: &mut Command, trace: Trace) -> Child {
         }
     });
     process
+}
+
+fn released_suite() -> PathBuf {
+    release_source().join("tests/conformance")
 }
 
 fn on_path(program: &str) -> Option<PathBuf> {

@@ -60,6 +60,12 @@ async fn the_typescript_sdk_passes_every_scenario_in_deno_bun_and_chromium() {
     run_all(Runtime::others()).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn the_sdks_of_the_last_release_pass_their_scenarios() {
+    run_all(vec![Runtime::ReleasedRust, Runtime::ReleasedNode]).await;
+}
+
 /// Runs every scenario against `runtimes`, and against the mutants that it must catch.
 async fn run_all(runtimes: Vec<Runtime>) {
     if !has_node() {
@@ -71,6 +77,9 @@ async fn run_all(runtimes: Vec<Runtime>) {
     let start = |runtime| Driver::start(runtime, scratch.path());
     let mut drivers = join_all(runtimes.into_iter().map(start)).await;
     for (name, scenario) in Scenario::selected() {
+        if !drivers.iter().all(|driver| driver.runtime.supports(&name)) {
+            continue;
+        }
         let started = Instant::now();
         for attempt in 1.. {
             let mutants = Mutant::caught_by(&name).into_iter().map(Runtime::Mutant);

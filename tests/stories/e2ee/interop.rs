@@ -5,21 +5,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::process::Stdio;
 
 use client::Client;
 use data_encoding::BASE64;
 use futures_util::FutureExt as _;
-use hearth_stories::e2ee::{Offline, Online};
+use hearth_stories::e2ee::{Driver, Offline, Online};
 use hearth_stories::mesh::{Mesh, small_world};
-use hearth_stories::{HANG_TIMEOUT, eventually, has_node, http, seed};
+use hearth_stories::{eventually, has_node, http, seed};
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use ring::hmac;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines};
-use tokio::process::{Child, ChildStdout, Command};
+use tokio::process::Command;
 use tokio::sync::Mutex;
 use wire::ConversationId;
 use wire::change::Role;
@@ -293,51 +291,6 @@ impl Device {
                 member.texts.clone()
             }
         }
-    }
-}
-
-/// A process that answers each JSON line with one JSON line.
-struct Driver {
-    process: Child,
-    answers: Lines<BufReader<ChildStdout>>,
-}
-
-impl Driver {
-    fn start(command: &mut Command) -> Self {
-        let mut process = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
-        Self { answers: BufReader::new(process.stdout.take().unwrap()).lines(), process }
-    }
-
-    /// Connects a new device that uses the TypeScript SDK.
-    async fn typescript(Offline { user, token, edges, .. }: &Offline) -> Self {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/drivers/mls.js");
-        let mut driver = Self::start(Command::new("node").arg(script));
-        driver.ok(json!({"do": "connect", "user": user, "token": token, "edges": edges})).await;
-        driver
-    }
-
-    async fn ask(&mut self, command: &Value) -> Value {
-        self.process
-            .stdin
-            .as_mut()
-            .unwrap()
-            .write_all(format!("{command}\n").as_bytes())
-            .await
-            .unwrap();
-        let answer = tokio::time::timeout(2 * HANG_TIMEOUT, self.answers.next_line()).await;
-        let answer = answer.unwrap_or_else(|_| panic!("no answer to {command}")).unwrap();
-        serde_json::from_str(&answer.expect("the driver is running")).unwrap()
-    }
-
-    async fn ok(&mut self, command: Value) -> Value {
-        let answer = self.ask(&command).await;
-        assert_eq!(answer["ok"], true, "{command}: {answer}");
-        answer
     }
 }
 

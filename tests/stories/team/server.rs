@@ -35,11 +35,14 @@ pub(super) async fn free_address() -> SocketAddr {
 pub(super) struct Server {
     process: Option<Child>,
     dir: TempDir,
+    /// The binary of later commands.
+    pub(super) program: PathBuf,
 }
 
 impl Server {
     pub(super) fn new() -> Self {
-        Self { process: None, dir: tempfile::tempdir().unwrap() }
+        let program = hearth().canonicalize().unwrap();
+        Self { process: None, dir: tempfile::tempdir().unwrap(), program }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -67,11 +70,8 @@ impl Server {
     /// Builds the command of a line without quotes.
     pub(super) fn command(&self, line: &str) -> Command {
         let (program, args) = line.split_once(' ').unwrap();
-        let mut command = if program == "hearth" {
-            Command::new(hearth().canonicalize().unwrap())
-        } else {
-            Command::new(program)
-        };
+        let mut command =
+            if program == "hearth" { Command::new(&self.program) } else { Command::new(program) };
         command.args(args.split_whitespace()).current_dir(&self.dir);
         command.env("HEARTH_DATA", "data").env("HEARTH_WITNESS_DIR", self.path("witness"));
         command.stdin(Stdio::null()).kill_on_drop(true);
@@ -116,6 +116,14 @@ impl Server {
         if let Some(mut process) = self.process.take() {
             process.kill().await.unwrap();
         }
+    }
+
+    /// Sends SIGTERM, and waits for a graceful shutdown.
+    pub(super) async fn stop(&mut self) {
+        let mut process = self.process.take().unwrap();
+        signal(process.id().unwrap(), Signal::SIGTERM);
+        let status = tokio::time::timeout(HANG_TIMEOUT, process.wait()).await.unwrap().unwrap();
+        assert!(status.success(), "{status}");
     }
 
     /// Sends SIGHUP, and waits until the log contains `text`.

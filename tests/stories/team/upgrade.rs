@@ -1,0 +1,194 @@
+//! Follows the upgrade guide with the server of a team that the last release has set up.
+
+use std::fs;
+
+use hearth_stories::e2ee::{Driver, Offline};
+use hearth_stories::mesh::{hearth, release_source, released_hearth};
+use hearth_stories::user::User;
+use serde_json::{Value, json};
+
+use super::server::{Server, free_address};
+use super::{PASSWORD, log_in, next_backup, post, register, wait_for};
+use crate::text;
+
+/// Two accounts and what they have written. Their logins and devices date from the release.
+struct Team {
+    url: String,
+    ann: User,
+    bob: User,
+    ann_id: String,
+    bob_id: String,
+    general: String,
+    direct: String,
+    /// The path of an incoming webhook.
+    hook: String,
+    /// The message and the file of each round.
+    rounds: Vec<(String, String)>,
+    secret_group: String,
+    devices: [Driver; 2],
+    recovery_code: String,
+}
+
+impl Team {
+    async fn found(url: &str, setup_code: &Value) -> Self {
+        let ann_id = register(url, setup_code, "ann").await;
+        let ann = log_in(url, "ann").await;
+        let invitation = ann.request_ok("POST", "/v1/invitations", json!({})).await;
+        let bob_id = register(url, &invitation["code"], "bob").await;
+        let bob = log_in(url, "bob").await;
+        let groups = wait_for(&bob, "/v1/groups", |it| it["groups"][0]["joined"] == true).await;
+        let general = text(&groups["groups"][0]["conversation_id"]);
+        let direct = ann.direct(&bob_id).await;
+        let hooks = format!("/v1/conversations/{general}/hooks");
+        let hook = text(&ann.request_ok("POST", &hooks, json!({"name": "CI"})).await["url"]);
+        let hook = hook.strip_prefix(url).unwrap().to_owned();
+
+        let mut devices = [
+            Driver::typescript_of(&release_source(), &device(url, "ann", "old").await).await,
+            Driver::typescript_of(&release_source(), &device(url, "bob", "old").await).await,
+        ];
+        let group = json!({"name": "secret", "members": [bob_id], "encryption": "mls"});
+        let secret_group = ann.create_group(group).await;
+        devices[1].ok(json!({"do": "send", "conversation": secret_group, "body": "first"})).await;
+        devices[0].ok(json!({"do": "read", "conversation": secret_group})).await;
+        let recovery_code = text(&devices[0].ok(json!({"do": "backUp"})).await["code"]);
+        let url = url.to_owned();
+        let rounds = Vec::new();
+        Self {
+            url,
+            ann,
+            bob,
+            ann_id,
+            bob_id,
+            general,
+            direct,
+            hook,
+            rounds,
+            secret_group,
+            devices,
+            recovery_code,
+        }
+    }
+
+    /// Uses every feature once more, and checks everything that was written.
+    async fn work(&mut self, word: &str) {
+        let file = self.ann.upload(word.as_bytes()).await;
+        self.ann.post(&self.direct, word, &[&file]).await;
+        self.bob
+            .request_ok("POST", &self.hook, json!({"body": "built", "client_msg_id": word}))
+            .await;
+        let send = json!({"do": "send", "conversation": self.secret_group, "body": word});
+        self.devices[self.rounds.len() % 2].ok(send).await;
+        self.rounds.push((word.to_owned(), file));
+        self.assert_complete().await;
+    }
+
+    async fn assert_complete(&mut self) {
+        let bob = log_in(&self.url, "bob").await;
+        assert_eq!(bob.direct(&self.ann_id).await, self.direct);
+        assert_eq!(self.ann.direct(&self.bob_id).await, self.direct);
+        for ((word, file), seq) in self.rounds.iter().zip(1..) {
+            assert_eq!(bob.message(&self.direct, seq).await["body"], *word);
+            assert_eq!(bob.download(file).await.body(), word);
+            bob.expect_hits(word, &[word]).await;
+            assert_eq!(bob.message(&self.general, seq).await["body"], "built");
+        }
+        let page = bob.get(&format!("/v1/conversations/{}/messages", self.direct)).await;
+        assert_eq!(page["head_seq"], self.rounds.len());
+        let words = self.rounds.iter().map(|(word, _)| word.as_str());
+        let expected: Vec<_> = ["first"].into_iter().chain(words).collect();
+        for device in &mut self.devices {
+            assert_eq!(read(device, &self.secret_group).await, expected);
+        }
+    }
+}
+
+/// Logs in on a new device, which has no keys yet.
+async fn device(url: &str, name: &str, device: &str) -> Offline {
+    let login = json!({"username": name, "password": PASSWORD, "device_id": device});
+    let tokens = post(url, "/v1/login", login).await;
+    Offline::with_token(vec![url.to_owned()], &text(&tokens["user_id"]), text(&tokens["token"]))
+}
+
+async fn read(device: &mut Driver, group: &str) -> Vec<Value> {
+    let mut history = device.ok(json!({"do": "read", "conversation": group})).await;
+    history["messages"].as_array_mut().unwrap().iter_mut().map(|it| it["body"].take()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn a_team_of_the_release_is_upgraded_rolled_back_and_restored() {
+    let mut server = Server::new();
+    let url = format!("http://{}", free_address().await);
+    let args = format!("--url {url} --backup-to backups --backup-every 1");
+    server.program = released_hearth();
+    let ready = server.start(&args).await;
+    let mut team = Box::pin(Team::found(&url, &ready["setup_code"])).await;
+    let login = json!({"username": "bob", "password": PASSWORD, "device_id": "phone"});
+    let phone = post(&url, "/v1/login", login).await;
+    team.work("released").await;
+    next_backup(&team.ann).await;
+
+    server.stop().await;
+    server.program = hearth().into();
+    server.start(&args).await;
+    team.work("upgraded").await;
+    next_backup(&team.ann).await;
+    server.run_ok("hearth doctor").await;
+    post(&url, "/v1/login/refresh", json!({"refresh_token": phone["refresh_token"]})).await;
+
+    // No new feature has written data yet.
+    server.stop().await;
+    server.program = released_hearth();
+    server.start(&args).await;
+    team.work("returned").await;
+    next_backup(&team.ann).await;
+
+    server.stop().await;
+    server.program = hearth().into();
+    server.start(&args).await;
+    let mut new_device = Driver::typescript(&device(&url, "ann", "new").await).await;
+    new_device.ok(json!({"do": "restore", "code": team.recovery_code})).await;
+    assert_eq!(read(&mut new_device, &team.secret_group).await[0], "first");
+    team.work("again").await;
+    next_backup(&team.ann).await;
+
+    // Both versions have contributed to the chain of backups.
+    server.kill().await;
+    server.run_ok("hearth backup drill --from backups").await;
+    fs::remove_dir_all(server.path("data")).unwrap();
+    server.run_ok("hearth backup restore --from backups").await;
+    server.start(&args).await;
+    team.work("restored").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn the_release_restores_the_backup_from_before_an_upgrade() {
+    let mut server = Server::new();
+    let url = format!("http://{}", free_address().await);
+    let args = format!("--url {url} --backup-to backups --backup-every 1");
+    server.program = released_hearth();
+    let ready = server.start(&args).await;
+    let mut team = Box::pin(Team::found(&url, &ready["setup_code"])).await;
+    team.work("released").await;
+    server.stop().await;
+    let backup = server.run_ok("hearth backup create --to backups --json").await;
+    let backup = text(&serde_json::from_str::<Value>(&backup).unwrap()["id"]);
+
+    server.program = hearth().into();
+    server.start(&args).await;
+    let invitation = team.ann.request_ok("POST", "/v1/invitations", json!({})).await;
+    let cid = register(&url, &invitation["code"], "cid").await;
+    team.ann.send(&team.ann.direct(&cid).await, "a conversation of the new kind").await;
+    team.ann.request_ok("PUT", "/v1/retention", json!({"keep_s": 86_400})).await;
+    next_backup(&team.ann).await;
+
+    server.stop().await;
+    server.program = released_hearth();
+    fs::rename(server.path("data"), server.path("data.new")).unwrap();
+    server.run_ok(&format!("hearth backup restore --from backups --backup {backup}")).await;
+    server.start(&args).await;
+    team.work("returned").await;
+    next_backup(&team.ann).await;
+}
