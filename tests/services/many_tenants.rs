@@ -120,7 +120,7 @@ async fn the_policies_of_a_zone_resume_after_a_restart_and_share_one_scan() {
     assert!(reads < POLICIES * FOREIGN_GROUPS / 2, "{reads} reads");
 }
 
-/// Prints the figures of `docs/benchmarks.md`. The world without added tenants is the control.
+/// Prints the start times. The world without added tenants is the control.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
 async fn ten_thousand_tenants_start_with_as_few_reads_as_two() {

@@ -1,4 +1,4 @@
-// Real IRC history, read from its end to its start. It also prints the figures of docs/benchmarks.md.
+// Real IRC history, read from its end to its start. It also prints its measurements.
 
 import { expect, type Page, type Route } from "@playwright/test";
 import { ircLines } from "../support/irc.ts";

@@ -1,4 +1,4 @@
-// Tests the page's download size and startup. Timings are printed for docs/benchmarks.md, never
+// Tests the page's download size and startup. Timings are printed, never
 // asserted.
 
 import { readdirSync, readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-//! The size of cold history and the object reads of a page. Prints the figures of docs/benchmarks.md.
+//! The size of cold history and the object reads of a page.
 
 use std::collections::BTreeMap;
 
