@@ -27,11 +27,13 @@ const STEADY: &str = "ap-south";
 const FAULT_MS: std::ops::Range<u64> = 500..9_000;
 /// The time after a fault in which the mesh returns to its usual number of tasks and files.
 const SETTLE: Duration = Duration::from_secs(10);
+/// Short enough to fill the store's caches and memtables in the first half of the run.
+const WRITER_PAUSE: Duration = Duration::from_millis(40);
 const ROUNDS_PER_PURGE: usize = 20;
 /// Each resource's metric, and the tolerated ratio of its use at the end of the second half to its
 /// use at the start of that half.
 const RESOURCES: [(&str, f64); 4] = [
-    ("process_resident_memory_bytes", 1.10),
+    ("process_resident_memory_bytes", 1.05),
     ("process_open_fds", 1.05),
     ("process_threads", 1.10),
     ("hearth_tasks", 1.05),
@@ -125,7 +127,7 @@ async fn two_hours_of_mixed_traffic_and_faults_lose_and_leak_nothing() {
     let backups = format!("file://{}/backups", dir.path().display());
     let mut mesh = start_mesh(&receivers, dir.path(), &backups);
     let mut office = Box::pin(Office::open(&mesh, receivers, dir.path())).await;
-    let load = start_load(&mesh, Pace::default()).await;
+    let load = start_load(&mesh, Pace { pause: WRITER_PAUSE, ..Pace::default() }).await;
     let pace = Pace { writers: 1, pause: Duration::from_secs(1), durability: Durability::Region };
     let local_load = start_load(&mesh, pace).await;
 
