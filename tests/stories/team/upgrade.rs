@@ -104,10 +104,11 @@ impl Team {
 }
 
 /// Logs in on a new device, which has no keys yet.
-async fn device(url: &str, name: &str, device: &str) -> Offline {
-    let login = json!({"username": name, "password": PASSWORD, "device_id": device});
-    let tokens = post(url, "/v1/login", login).await;
-    Offline::with_token(vec![url.to_owned()], &text(&tokens["user_id"]), text(&tokens["token"]))
+async fn device(url: &str, name: &str, label: &str) -> Offline {
+    // The driver names its device after the `user` of the result.
+    let login = json!({"username": name, "password": PASSWORD, "device_id": format!("ts-{label}")});
+    let token = text(&post(url, "/v1/login", login).await["token"]);
+    Offline::with_token(vec![url.to_owned()], label, token)
 }
 
 async fn read(device: &mut Driver, group: &str) -> Vec<Value> {
@@ -174,7 +175,7 @@ async fn the_release_restores_the_backup_from_before_an_upgrade() {
     team.work("released").await;
     server.stop().await;
     let backup = server.run_ok("hearth backup create --to backups --json").await;
-    let backup = text(&serde_json::from_str::<Value>(&backup).unwrap()["id"]);
+    let backup = text(&serde_json::from_str::<Value>(&backup).unwrap()["backup_id"]);
 
     server.program = hearth().into();
     server.start(&args).await;
