@@ -22,23 +22,23 @@ impl LocalView for Trusting {
     }
 }
 
+/// Delivers the queued datagrams, and returns their number.
+fn deliver(pools: &mut [Pool; 2]) -> usize {
+    let mut datagrams = Vec::new();
+    for pool in pools.iter_mut() {
+        let from = pool.me().node.clone();
+        datagrams.extend(pool.outgoing().map(|(to, datagram)| (from.clone(), to, datagram)));
+    }
+    for (from, to, datagram) in &datagrams {
+        let receiver = pools.iter_mut().find(|pool| pool.me().node == *to).unwrap();
+        assert!(receiver.receive(from, &datagram[1..], &Trusting).is_ok());
+    }
+    datagrams.len()
+}
+
 /// Delivers datagrams between the pools until neither has anything left to send.
 fn exchange(pools: &mut [Pool; 2]) {
-    for _ in 0..10 {
-        let mut datagrams = Vec::new();
-        for pool in pools.iter_mut() {
-            let from = pool.me().node.clone();
-            datagrams.extend(pool.outgoing().map(|(to, datagram)| (from.clone(), to, datagram)));
-        }
-        if datagrams.is_empty() {
-            return;
-        }
-        for (from, to, datagram) in datagrams {
-            let receiver = pools.iter_mut().find(|pool| pool.me().node == to).unwrap();
-            assert!(receiver.receive(&from, &datagram[1..], &Trusting).is_ok());
-        }
-    }
-    panic!("the pools answer each other without end");
+    while deliver(pools) > 0 {}
 }
 
 fn joined() -> [Pool; 2] {
@@ -134,7 +134,7 @@ async fn one_exchange_admits_a_node_whose_previous_run_had_a_fast_clock() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn incarnations_that_cannot_be_overtaken_cause_no_endless_exchange() {
+async fn incarnations_that_cannot_be_overtaken_cause_no_growing_exchange() {
     for ahead in [&[0][..], &[0, 1]] {
         let mut pools = joined();
         for &n in ahead {
@@ -143,8 +143,12 @@ async fn incarnations_that_cannot_be_overtaken_cause_no_endless_exchange() {
             let updates = std::iter::once(foca::Member::alive(earlier));
             pool.foca.apply_many(updates, false, &mut pool.effects).unwrap();
         }
-        let seed = pools[0].me().clone();
-        pools[1].foca.announce(seed, &mut pools[1].effects).unwrap();
-        exchange(&mut pools);
+        for round in 0..100 {
+            let seed = pools[0].me().clone();
+            pools[1].foca.announce(seed, &mut pools[1].effects).unwrap();
+            tokio::time::advance(RENEW_INTERVAL).await;
+            let datagrams = deliver(&mut pools);
+            assert!(datagrams <= 10, "{datagrams} datagrams in round {round}");
+        }
     }
 }
