@@ -34,6 +34,7 @@ const hearth = (...args) => promisify(execFile)(program, args, { env });
 async function startMesh() {
   const args = ["up", "--json", "--supervised", "--wan", "--city", city];
   const mesh = spawn(program, args, { env, stdio: ["pipe", "pipe", "inherit"] });
+  mesh.on("exit", () => assert.fail("the mesh has stopped"));
   const [ready] = await once(createInterface({ input: mesh.stdout }), "line");
   return JSON.parse(ready).regions.map((region) => region.edge);
 }
@@ -63,7 +64,12 @@ const edges = await startMesh();
 const [sender, reader] = [await connect(edges, "sender"), await connect(edges, "reader")];
 const groups = [];
 while (groups.length < GROUPS) {
-  const body = { name: "failover", members: ["reader"], home_region: HOME };
+  const body = {
+    name: "failover",
+    members: ["reader"],
+    home_region: HOME,
+    durability: "multi-region",
+  };
   const { conversation_id: id } = await sender.http.post("/v1/groups", { body });
   reader.follow(id, { seq: 0 });
   groups.push(id);

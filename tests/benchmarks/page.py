@@ -21,15 +21,20 @@ COMPARISONS = [
     ("Their p99, ms", "acks-64", "p99_ms", False),
     ("CPU time per ack, µs", "acks-64", "cpu_us", False),
     ("Ack with one sender, p50 ms", "acks-1", "p50_ms", False),
-    ("Deliveries per second, 10 receivers", "fanout-10", "per_s", True),
-    ("Deliveries per second, 1,000 receivers", "fanout-1000", "per_s", True),
-    ("CPU time for each of those, µs", "fanout-1000", "cpu_us", False),
-    ("Memory per idle session, KiB", "sessions", "session_kib", False),
+    ("One message to 10 receivers, p50 ms", "fanout-10", "p50_ms", False),
+    ("One message to 1,000 receivers, p50 ms", "fanout-1000", "p50_ms", False),
+    ("Deliveries per second, in bursts of 16 to 1,000 receivers", "bursts-1000", "per_s", True),
+    ("CPU time for each of those, µs", "bursts-1000", "cpu_us", False),
+    ("Memory for each further idle session, KiB", "sessions", "session_kib", False),
+    ("All memory with 5,000 sessions, MiB", "sessions", "total_mib", False),
     ("Reconnection of 5,000 sessions, s", "sessions", "seconds", False),
     ("CPU time per reconnection, µs", "sessions", "cpu_us", False),
 ]
-# Above this share of its CPU, the load generator may limit a result.
+# Above this share of its CPU, the load generator may limit the figures in TIMES.
 SATURATED = 0.9
+TIMES = ["per_s", "p50_ms", "p99_ms", "seconds"]
+# The same limit on the difference between a control's rounds as in `hearth bench`.
+SPREAD_MAX = 0.3
 # From the Okabe-Ito palette, which remains distinguishable with colour blindness.
 COLOURS = ["#d55e00", "#0072b2", "#009e73"]
 GREY = "#bbbbbb"
@@ -117,22 +122,29 @@ def summarise_failover(messages):
 
 def compare(rounds, label, name, key, is_rate):
     """Returns the cells of one row, from each server's median round."""
+    sign = -1 if is_rate else 1
 
-    def middle(server):
+    def best_first(server):
         figures = [row["figures"] for row in select(rounds, load=name, server=server)]
-        return sorted(figures, key=lambda it: it[key])[len(figures) // 2]
+        return sorted(figures, key=lambda it: sign * it[key])
 
-    figures = {server: middle(server) for server in SERVERS}
-    best = (max if is_rate else min)(list(SERVERS)[1:], key=lambda server: figures[server][key])
+    ranked = {server: best_first(server) for server in SERVERS}
+    middle = {server: figures[len(figures) // 2] for server, figures in ranked.items()}
+    rivals = [server for server in SERVERS if server != "control"]
+    # A server has lost if all rounds of another one were better than its best.
+    limit = min(sign * ranked[server][-1][key] for server in rivals)
+    winners = [server for server in rivals if sign * ranked[server][0][key] <= limit]
 
     def cell(server):
-        value = figures[server][key]
-        text = f"**{number(value)}**" if server == best else number(value)
-        if key not in ["cpu_us", "session_kib"] and figures[server]["generator_cpu"] > SATURATED:
+        value = middle[server][key]
+        text = f"**{number(value)}**" if server in winners else number(value)
+        if key in TIMES and middle[server]["generator_cpu"] > SATURATED:
             text += "†"
-        return text if server == "control" else f"{text} ({number(value / figures['control'][key])})"
+        return text if server == "control" else f"{text} ({number(value / middle['control'][key])})"
 
-    return {"label": label, "cells": map(cell, SERVERS), "is_lost": best != "hearth"}
+    spread = abs(ranked["control"][0][key] - ranked["control"][-1][key]) / middle["control"][key]
+    mark = " ‡" if spread > SPREAD_MAX else ""
+    return {"label": label + mark, "cells": map(cell, SERVERS), "is_lost": "hearth" not in winners}
 
 
 def main():
@@ -157,9 +169,6 @@ def main():
     }
     cities = {name: load(f"failover-{city}") for city, name in CITIES.items()}
     rounds = load("peers")
-    draw_routes(reports["loss-0"])
-    draw_loss(excess)
-    draw_failover(cities)
 
     templates = jinja2.Environment(
         loader=jinja2.FileSystemLoader(Path(__file__).parent),
@@ -177,6 +186,9 @@ def main():
     )
     if len(page.split()) > WORDS_MAX:
         sys.exit(f"the page has {len(page.split())} words, but at most {WORDS_MAX} are allowed")
+    draw_routes(reports["loss-0"])
+    draw_loss(excess)
+    draw_failover(cities)
     (docs / "benchmarks.md").write_text(page.rstrip() + "\n")
 
 

@@ -106,10 +106,10 @@ func (hearth) classify(_ *session, line []byte) event {
 	switch {
 	case contains(line, `"type":"message.new"`):
 		return delivered
+	case contains(line, `"type":"error"`), contains(line, `"duplicate":true`):
+		return rejected
 	case contains(line, `"type":"message.ack"`):
 		return acked
-	case contains(line, `"type":"error"`):
-		return rejected
 	}
 	return other
 }

@@ -1,7 +1,7 @@
 // Command compare runs the same loads against the control, Hearth, NATS JetStream and Centrifugo,
 // and prints every round's figures as JSON: `compare HEARTH PEER_DIRECTORY CONFIG_DIRECTORY`.
 //
-// Each load gets a new server process on CPU 0. Any rejected or missing message ends the run.
+// Each load gets a new server process on CPU 0. Any rejected, missing or repeated message ends the run.
 package main
 
 import (
@@ -17,7 +17,9 @@ import (
 const (
 	rounds   = 3
 	warmUp   = 500 * time.Millisecond
-	duration = 3 * time.Second
+	duration = 4 * time.Second
+	// The CPU time includes the work that a server defers by up to this long.
+	coolDown = time.Second
 	// With more receivers than this, each user has several sessions.
 	membersMax = 500
 	// The size of the rooms whose sessions are idle.
@@ -36,8 +38,9 @@ var loads = []struct {
 }{
 	{"acks-1", func(s *server) figures { return acks(s, 1) }},
 	{"acks-64", func(s *server) figures { return acks(s, 64) }},
-	{"fanout-10", func(s *server) figures { return fanOut(s, 10) }},
-	{"fanout-1000", func(s *server) figures { return fanOut(s, 1_000) }},
+	{"fanout-10", func(s *server) figures { return fanOut(s, 10, 1) }},
+	{"fanout-1000", func(s *server) figures { return fanOut(s, 1_000, 1) }},
+	{"bursts-1000", func(s *server) figures { return fanOut(s, 1_000, 16) }},
 	{"sessions", sessions},
 }
 
@@ -80,29 +83,36 @@ func acks(server *server, senders int) figures {
 	return closedLoop(server, operations, 1)
 }
 
-// fanOut sends the next message once the previous one is acknowledged and every receiver has it.
-func fanOut(server *server, receivers int) figures {
+// fanOut sends a burst of messages whenever the previous one is acknowledged and every receiver has it.
+func fanOut(server *server, receivers, burst int) figures {
 	members := users(0, min(receivers+1, membersMax))
 	room := server.createRoom(members)
 	if server.broadcastRoom != "" {
 		room = server.broadcastRoom
 	}
 	sender := server.open(server.logIn(members[0]), room)
-	deliveries := make(chan struct{}, receivers)
+	deliveries, counts := make(chan int, receivers*burst), make([]int, receivers)
 	for n := range receivers {
 		receiver := server.open(server.logIn(members[(n+1)%len(members)]), room)
-		go receiver.listen(func() { deliveries <- struct{}{} })
+		go receiver.listen(func() { deliveries <- n })
 	}
 	operation := func() {
-		sender.send()
-		sender.waitFor(acked)
-		timer := time.AfterFunc(timeout, func() { log.Fatalf("%s lost a delivery", server.name) })
+		timer := time.AfterFunc(timeout, func() { log.Fatalf("%s lost a message", server.name) })
 		defer timer.Stop()
-		for range receivers {
-			<-deliveries
+		for range burst {
+			sender.send()
+		}
+		for range burst {
+			sender.waitFor(acked)
+		}
+		for range receivers * burst {
+			receiver := <-deliveries
+			if counts[receiver]++; counts[receiver] > sender.sent {
+				log.Fatalf("%s repeated a message", server.name)
+			}
 		}
 	}
-	return closedLoop(server, []func(){operation}, receivers)
+	return closedLoop(server, []func(){operation}, receivers*burst)
 }
 
 // closedLoop repeats the operations concurrently. Each counts as `units` acks or deliveries.
@@ -119,6 +129,7 @@ func closedLoop(server *server, operations []func(), units int) figures {
 		return slices.Concat(times...)
 	}
 	repeat(warmUp)
+	time.Sleep(coolDown)
 	meter := startMeter(server)
 	times := repeat(duration)
 	result := meter.stop(len(times) * units)
@@ -148,7 +159,7 @@ func sessions(server *server) figures {
 		all[n] = server.open(tokens[n], rooms[n/idleMembers])
 		go all[n].listen(func() {})
 	}
-	grownKiB := server.settledKiB() - firstKiB
+	allKiB := server.settledKiB()
 
 	meter := startMeter(server)
 	for _, session := range all {
@@ -156,7 +167,8 @@ func sessions(server *server) figures {
 	}
 	concurrently(len(all), dialsMax, func(n int) { go all[n].reopen().listen(func() {}) })
 	result := meter.stop(allSessions)
-	result["session_kib"] = grownKiB / (allSessions - firstSessions)
+	result["session_kib"] = (allKiB - firstKiB) / (allSessions - firstSessions)
+	result["total_mib"] = allKiB / 1024
 	return result
 }
 

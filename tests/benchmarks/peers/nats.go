@@ -17,7 +17,7 @@ type nats struct {
 
 func (p paths) startNATS(dir string) *server {
 	program, address := p.peers+"/nats-server", freeAddress().String()
-	process := command(program, "--config", p.configs+"/nats.conf")
+	process := command(program, "--config", p.configs+"/nats.conf", "--log", dir+"/log")
 	process.Env = append(os.Environ(), fmt.Sprintf("ADDRESS=%q", address), fmt.Sprintf("DATA=%q", dir))
 	startAndDial(process, address)
 	server := &server{name: "nats", version: moduleVersion(program), process: process}

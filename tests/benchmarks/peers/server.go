@@ -46,6 +46,7 @@ type server struct {
 func command(program string, args ...string) *exec.Cmd {
 	process := exec.Command("taskset", append([]string{"-c", "0", program}, args...)...)
 	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	process.Stderr = os.Stderr
 	return process
 }
 
@@ -54,7 +55,6 @@ func startAndRead(process *exec.Cmd, ready any) {
 	// The control exits when its input closes.
 	must(process.StdinPipe())
 	output := must(process.StdoutPipe())
-	process.Stderr = os.Stderr
 	check(process.Start())
 	check(json.Unmarshal(must(bufio.NewReader(output).ReadBytes('\n')), ready))
 }
@@ -130,6 +130,7 @@ func startMeter(server *server) meter {
 
 func (m meter) stop(count int) figures {
 	seconds := time.Since(m.started).Seconds()
+	time.Sleep(coolDown)
 	return figures{
 		"seconds":       seconds,
 		"per_s":         float64(count) / seconds,
