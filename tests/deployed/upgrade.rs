@@ -12,6 +12,7 @@ use hearth_stories::mesh::{Mesh, hearth, released_hearth};
 use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
+use wire::ConversationId;
 use wire::version::Feature;
 
 /// A single-region group in which each version writes, edits and searches.
@@ -155,9 +156,9 @@ async fn a_rolling_upgrade_and_its_rollbacks_half_way_and_at_the_end_lose_nothin
     let half = &all[..all.len() / 2];
     for (name, nodes, program, withheld) in [
         ("half an upgrade", half, hearth(), &[][..]),
-        ("its rollback", half, &release, &[]),
+        ("the rollback half way", half, &release, &[]),
         ("a full upgrade", all, hearth(), &[Feature::DirectHomes]),
-        ("its rollback", all, &release, &[]),
+        ("the full rollback", all, &release, &[]),
         ("the final upgrade", all, hearth(), &[]),
     ] {
         let started = Instant::now();
@@ -177,6 +178,13 @@ async fn a_rolling_upgrade_and_its_rollbacks_half_way_and_at_the_end_lose_nothin
         for node in deployment.nodes_of(1) {
             assert_eq!(doctor(&deployment, node), "");
         }
+    }
+    // The new feature is in use: a conversation's home is now where it was opened.
+    for _ in REGIONS {
+        let pair = pairs.0.len();
+        pairs.add(&deployment).await;
+        let id: ConversationId = pairs.0[pair].parse().unwrap();
+        assert_eq!(usize::from(id.shard.home.0), pair % REGIONS.len() + 1);
     }
     let outcome = load.finish().await;
     outcome.assert_clean();

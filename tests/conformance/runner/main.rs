@@ -62,7 +62,7 @@ async fn the_typescript_sdk_passes_every_scenario_in_deno_bun_and_chromium() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
-async fn the_sdks_of_the_last_release_pass_their_scenarios() {
+async fn the_sdks_of_the_last_release_pass_the_scenarios_that_they_knew() {
     run_all(vec![Runtime::ReleasedRust, Runtime::ReleasedNode]).await;
 }
 
@@ -76,10 +76,10 @@ async fn run_all(runtimes: Vec<Runtime>) {
     run_ok(Command::new("node").arg(conformance_dir().join("mutate.js")).arg(scratch.path())).await;
     let start = |runtime| Driver::start(runtime, scratch.path());
     let mut drivers = join_all(runtimes.into_iter().map(start)).await;
-    for (name, scenario) in Scenario::selected() {
-        if !drivers.iter().all(|driver| driver.runtime.supports(&name)) {
-            continue;
-        }
+    let mut scenarios = Scenario::selected();
+    scenarios.retain(|name, _| drivers.iter().all(|driver| driver.runtime.supports(name)));
+    assert!(!scenarios.is_empty());
+    for (name, scenario) in scenarios {
         let started = Instant::now();
         for attempt in 1.. {
             let mutants = Mutant::caught_by(&name).into_iter().map(Runtime::Mutant);

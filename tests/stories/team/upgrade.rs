@@ -1,6 +1,7 @@
 //! Follows the upgrade guide with the server of a team that the last release has set up.
 
 use std::fs;
+use std::path::Path;
 
 use hearth_stories::e2ee::{Driver, Offline};
 use hearth_stories::mesh::{hearth, release_source, released_hearth};
@@ -70,6 +71,15 @@ impl Team {
         }
     }
 
+    /// Creates a third account and a direct conversation with it, and returns both IDs.
+    async fn add_member(&self) -> (String, String) {
+        let invitation = self.ann.request_ok("POST", "/v1/invitations", json!({})).await;
+        let user = register(&self.url, &invitation["code"], "cid").await;
+        let direct = self.ann.direct(&user).await;
+        self.ann.send(&direct, "welcome").await;
+        (user, direct)
+    }
+
     /// Uses every feature once more, and checks everything that was written.
     async fn work(&mut self, word: &str) {
         let file = self.ann.upload(word.as_bytes()).await;
@@ -116,6 +126,12 @@ async fn read(device: &mut Driver, group: &str) -> Vec<Value> {
     history["messages"].as_array_mut().unwrap().iter_mut().map(|it| it["body"].take()).collect()
 }
 
+async fn replace(server: &mut Server, program: &Path, args: &str) {
+    server.stop().await;
+    server.program = program.into();
+    server.start(args).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
 async fn a_team_of_the_release_is_upgraded_rolled_back_and_restored() {
@@ -130,24 +146,23 @@ async fn a_team_of_the_release_is_upgraded_rolled_back_and_restored() {
     team.work("released").await;
     next_backup(&team.ann).await;
 
-    server.stop().await;
-    server.program = hearth().into();
-    server.start(&args).await;
+    replace(&mut server, hearth(), &args).await;
     team.work("upgraded").await;
     next_backup(&team.ann).await;
     server.run_ok("hearth doctor").await;
     post(&url, "/v1/login/refresh", json!({"refresh_token": phone["refresh_token"]})).await;
+    let (cid, welcome) = team.add_member().await;
+    // This version indexes the chats for it, in tables that the release does not know.
+    team.ann.request_ok("PUT", "/v1/retention", json!({"keep_s": 86_400})).await;
 
-    // No new feature has written data yet.
-    server.stop().await;
-    server.program = released_hearth();
-    server.start(&args).await;
+    replace(&mut server, &released_hearth(), &args).await;
+    assert_eq!(team.ann.direct(&cid).await, welcome);
+    assert_eq!(log_in(&url, "cid").await.message(&welcome, 1).await["body"], "welcome");
+    assert_eq!(team.ann.get("/v1/retention").await["keep_s"], 86_400);
     team.work("returned").await;
     next_backup(&team.ann).await;
 
-    server.stop().await;
-    server.program = hearth().into();
-    server.start(&args).await;
+    replace(&mut server, hearth(), &args).await;
     let mut new_device = Driver::typescript(&device(&url, "ann", "new").await).await;
     new_device.ok(json!({"do": "restore", "code": team.recovery_code})).await;
     assert_eq!(read(&mut new_device, &team.secret_group).await[0], "first");
@@ -179,10 +194,7 @@ async fn the_release_restores_the_backup_from_before_an_upgrade() {
 
     server.program = hearth().into();
     server.start(&args).await;
-    let invitation = team.ann.request_ok("POST", "/v1/invitations", json!({})).await;
-    let cid = register(&url, &invitation["code"], "cid").await;
-    team.ann.send(&team.ann.direct(&cid).await, "a conversation of the new kind").await;
-    team.ann.request_ok("PUT", "/v1/retention", json!({"keep_s": 86_400})).await;
+    let (cid, _) = team.add_member().await;
     next_backup(&team.ann).await;
 
     server.stop().await;
@@ -190,6 +202,7 @@ async fn the_release_restores_the_backup_from_before_an_upgrade() {
     fs::rename(server.path("data"), server.path("data.new")).unwrap();
     server.run_ok(&format!("hearth backup restore --from backups --backup {backup}")).await;
     server.start(&args).await;
+    assert!(!team.ann.get("/v1/accounts").await.to_string().contains(&cid));
     team.work("returned").await;
     next_backup(&team.ann).await;
 }
