@@ -219,3 +219,15 @@ async fn report(
     let reply = Box::pin(calls::call(&env.world, &env.mesh, head, calls::body(body))).await;
     reply.err().is_none_or(|refusal| refusal.code == ErrorCode::NotFound)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_newer_token_without_the_role_demotes() {
+        let token = |minute| Reported { minute, issued_ms: 10, exp_ms: 99, email_source: 0 };
+        assert!(token(None).demotes(9));
+        assert!(!token(None).demotes(10) && !token(Some(1)).demotes(9));
+    }
+}

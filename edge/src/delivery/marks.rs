@@ -114,3 +114,16 @@ impl VersionMarks {
         self.last_revision = 0;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_that_fill_a_hole_count_as_replayed() {
+        let mut marks = VersionMarks::default();
+        marks.on_hole_response(7);
+        marks.on_hole_response(5);
+        assert!(marks.may_be_replayed(7) && !marks.may_be_replayed(8));
+    }
+}

@@ -163,6 +163,17 @@ fn a_grown_zone_keeps_its_derived_ids_if_founding_regions_are_set() {
 }
 
 #[test]
+fn a_new_direct_conversation_is_placed_near_its_opener_but_within_its_zone() {
+    let world = World::default_world();
+    let [eu, us] = [1, 2].map(RegionId);
+    let home = |name, origin| {
+        let record = world.direct_id(&tenant(name), &user("ann"), &user("ben")).unwrap();
+        world.new_direct_shard(&tenant(name), origin, record).unwrap().home
+    };
+    assert_eq!([home("demo", eu), home("demo", us), home("demo-eu", us)], [eu, us, eu]);
+}
+
+#[test]
 fn a_new_group_needs_a_home_and_durability_that_its_zone_offers() {
     let world = World::default_world();
     let (demo, demo_eu) = (tenant("demo"), tenant("demo-eu"));

@@ -93,4 +93,10 @@ mod tests {
         loss.on_report(410, 307, 0.0, now);
         assert_eq!(loss.inbound(), 0.25);
     }
+
+    #[test]
+    fn only_a_higher_count_means_new_losses() {
+        let mut loss = Loss::default();
+        assert_eq!([3, 3, 4].map(|count| loss.has_new_losses(count)), [false, false, true]);
+    }
 }

@@ -432,3 +432,26 @@ async fn a_lost_object_of_a_hold_becomes_a_warning_once_no_backup_can_have_it() 
         assert_eq!((summary.complete, summary.warnings.len()), expected, "{summary:?}");
     }
 }
+
+#[tokio::test]
+async fn a_restore_passes_over_backups_that_are_too_late_or_damaged() {
+    let site = Site::used().await;
+    let first = site.back_up().await;
+    while tasks::clock::unix_ms() <= first.created_ms {
+        tokio::task::yield_now().await;
+    }
+    commit(&site.zone.raw, SHARD, 3).await;
+    let second = site.back_up().await;
+    let newest = async |until_ms| {
+        let (backup, warnings) = Backup::newest_intact(&site.repository, until_ms).await.unwrap();
+        (backup.manifest().id.clone(), warnings.len())
+    };
+    assert_eq!(newest(u64::MAX).await, (second.backup_id.clone(), 0));
+    assert_eq!(newest(first.created_ms).await, (first.backup_id.clone(), 0));
+    for key in site.repository.list("backups").await.unwrap() {
+        if key.contains(&second.backup_id) {
+            site.repository.put(&key, "damaged".into()).await.unwrap();
+        }
+    }
+    assert_eq!(newest(u64::MAX).await, (first.backup_id, 1));
+}

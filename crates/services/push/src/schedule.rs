@@ -409,4 +409,14 @@ mod tests {
         let kept: Vec<u64> = [7].into_iter().chain(4_993..=5_000).collect();
         assert_eq!(missed(&schedule.due(1)[0].1, "bob"), kept);
     }
+
+    #[test]
+    fn a_digest_has_the_direct_messages_of_the_other_member() {
+        let (mut schedule, id) = (Schedule::new(0), conversation(1));
+        for (seq, sender) in [(1, "ann"), (2, "bob"), (3, "ann")] {
+            schedule.entry(id, 0, &()).message(candidate(seq, sender, &[]));
+        }
+        let (_, round, ()) = schedule.due(1).remove(0);
+        assert_eq!(round.digest_seqs(id, &user("bob"), |_| false), [1, 3]);
+    }
 }

@@ -339,8 +339,8 @@ mod tests {
         assert_eq!(classify(&ExecutionError::EmptyPlan), Failure::NotApplied { answering: 0 });
         let write_type = scylla::errors::WriteType::Simple;
         let timeout =
-            db(DbError::WriteTimeout { consistency, required: 2, received: 0, write_type });
-        assert_eq!(classify(&timeout), Failure::InDoubt { answering: 0 });
+            db(DbError::WriteTimeout { consistency, required: 2, received: 1, write_type });
+        assert_eq!(classify(&timeout), Failure::InDoubt { answering: 1 });
         for error in [DbError::Overloaded, DbError::ServerError, DbError::Other(0x1700)] {
             assert_eq!(classify(&db(error)), Failure::InDoubt { answering: 0 });
         }

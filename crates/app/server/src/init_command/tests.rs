@@ -266,3 +266,11 @@ fn a_point_of_presence_gets_no_database_secret_and_can_be_removed_again() {
     }
     assert!(init.run(EXAMPLE, false).unwrap().contains("br-1: removed"));
 }
+
+#[test]
+fn the_roles_of_cassandra_are_replicated_to_every_region() {
+    let init = Fixture::new();
+    init.run(EXAMPLE, false).unwrap();
+    let statement = &init.files()[database::REPLICATION_FILE];
+    assert_eq!(statement.matches("': 1").count(), 3, "{statement}");
+}

@@ -544,3 +544,27 @@ fn rows_lost_with_a_region_are_invalid() {
         "the change was already applied"
     );
 }
+
+#[test]
+fn a_group_follows_its_members_until_its_creator_or_an_operator_chooses_a_home() {
+    assert!(!group().follows_members());
+    let create = UserCommand::CreateGroup {
+        name: "tea".into(),
+        members: Vec::new(),
+        settings: Vec::new(),
+        follows_members: true,
+    };
+    for is_automatic in [true, false] {
+        let mut group = Conversation::empty(id(ConversationKind::Group, [7; 16]));
+        run(&mut group, "ann", create.clone());
+        assert!(group.follows_members());
+        let to = ShardId { home: REGION, ..group.id().shard };
+        if is_automatic {
+            let change = group.follow(context(NOW, 1), to).unwrap();
+            group.apply(&change, at(1, change.ver)).unwrap();
+        } else {
+            committed(run(&mut group, "ann", MeshCommand::Move { to }));
+        }
+        assert_eq!(group.follows_members(), is_automatic);
+    }
+}

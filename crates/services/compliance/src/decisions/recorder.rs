@@ -259,3 +259,56 @@ fn derive(world: &World, tenant: &TenantId, by: &UserId, change: &Change) -> Opt
     let entry = |action| entry_of(change, Decision::Conversation { id, by: by.clone(), action });
     Some(actions.into_iter().map(entry).collect())
 }
+
+#[cfg(test)]
+mod tests {
+    use wire::change::Revised;
+    use wire::codec::UnknownFields;
+    use wire::command::Draft;
+    use wire::message::{Message, Revision};
+    use wire::{ClientMsgId, Epoch};
+
+    use super::*;
+
+    fn deletion(client_msg_id: &str) -> Change {
+        let (ann, id) = (UserId::new("ann").unwrap(), ClientMsgId::new(client_msg_id).unwrap());
+        let direct =
+            topology::World::default_world().direct_id(&"demo".parse().unwrap(), &ann, &ann);
+        let message = Message {
+            seq: 1,
+            sender: ann.clone(),
+            device: None,
+            draft: Draft::text(id.clone(), ""),
+            recovered: false,
+            reply_no: None,
+            withheld_from: None,
+            unknown: UnknownFields::default(),
+            revision: Some(Revision { by: ann, ts_ms: 2, deleted: true, sent_fingerprint: 0 }),
+        };
+        let event = Event::Revised(Revised {
+            message,
+            sent_ver: 1,
+            sent_epoch: Epoch(1),
+            sent_ts_ms: 1,
+            client_msg_id: id,
+            fingerprint: 0,
+            pins: None,
+            detached: Vec::new(),
+            recovered_from: None,
+            added_mentions: 0,
+        });
+        Change {
+            conversation: direct.unwrap().encrypted(),
+            ver: 2,
+            epoch: Epoch(1),
+            ts_ms: 2,
+            event,
+        }
+    }
+
+    #[test]
+    fn a_restore_repeats_a_deletion_unless_it_replaced_a_part_of_an_encrypted_backup() {
+        assert!(decided_by(&deletion("hello")).is_some());
+        assert!(decided_by(&deletion("hearth-backup-1")).is_none());
+    }
+}

@@ -368,3 +368,35 @@ impl Subscriptions {
         self.context.table(tenant, TABLE).bounded()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_demoted_subscription_is_renewed_only_by_a_newer_token() {
+        let renewed = |state, issued_ms| {
+            let mut subscription = Subscription {
+                id: "sub_1".into(),
+                owner: UserId::new("ann").unwrap(),
+                url: "https://example.org/".into(),
+                events: Vec::new(),
+                conversation: None,
+                secret: Secret::random(),
+                created_ms: 0,
+                state,
+                grant: Grant::default(),
+                role_ms: 50,
+                skips: 0,
+                woken_ms: 0,
+                expires_at_ms: Some(1_000),
+                missed_since_ms: None,
+            };
+            subscription.renew(issued_ms, 100, 9_000);
+            (subscription.state, subscription.expires_at_ms)
+        };
+        assert_eq!(renewed(State::Demoted, 50), (State::Demoted, Some(1_000)));
+        assert_eq!(renewed(State::Demoted, 51), (State::Active, Some(9_100)));
+        assert_eq!(renewed(State::Active, 50), (State::Active, Some(9_100)));
+    }
+}

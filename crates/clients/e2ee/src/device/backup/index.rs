@@ -96,3 +96,17 @@ impl Summary {
         self.lacks_message_of(other) || self.latest_ms < other.latest_ms
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_is_behind_if_it_lacks_a_message_or_an_edit() {
+        let summary = |seqs, latest_ms| Summary { seqs, latest_ms, ..Summary::default() };
+        let own = summary(0b0110, 5);
+        assert!(!own.is_behind(&summary(0b0110, 5)) && !own.is_behind(&summary(0b0010, 4)));
+        assert!(own.is_behind(&summary(0b0011, 4)), "an older message is missing");
+        assert!(own.is_behind(&summary(0b0110, 6)), "an edit is missing");
+    }
+}
