@@ -38,7 +38,7 @@ fn deliver(pools: &mut [Pool; 2]) -> usize {
 
 /// Delivers datagrams between the pools until neither has anything left to send.
 fn exchange(pools: &mut [Pool; 2]) {
-    while deliver(pools) > 0 {}
+    assert!((0..10).any(|_| deliver(pools) == 0), "the pools answer each other without end");
 }
 
 fn joined() -> [Pool; 2] {
