@@ -27,7 +27,7 @@ const STEADY: &str = "ap-south";
 const FAULT_MS: std::ops::Range<u64> = 500..9_000;
 /// The time after a fault in which the mesh returns to its usual number of tasks and files.
 const SETTLE: Duration = Duration::from_secs(10);
-/// Short enough to fill the store's caches and memtables in the first half of the run.
+/// Short, so that the store's caches and memtables fill sooner.
 const WRITER_PAUSE: Duration = Duration::from_millis(40);
 const ROUNDS_PER_PURGE: usize = 20;
 /// Each resource's metric, and the tolerated ratio of its use at the end of the second half to its
