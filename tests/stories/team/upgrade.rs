@@ -80,6 +80,15 @@ impl Team {
         (user, direct)
     }
 
+    /// Makes the third account an admin for as long as it takes to subscribe to the whole tenant.
+    async fn demote_a_subscriber(&self, cid: &str) {
+        let account = format!("/v1/accounts/{cid}");
+        self.ann.request_ok("PATCH", &account, json!({"roles": ["tenant_admin"]})).await;
+        let subscription = json!({"url": "https://hooks.invalid/", "events": ["message.edited"]});
+        log_in(&self.url, "cid").await.request_ok("POST", "/v1/subscriptions", subscription).await;
+        self.ann.request_ok("PATCH", &account, json!({"roles": []})).await;
+    }
+
     /// Uses every feature once more, and checks everything that was written.
     async fn work(&mut self, word: &str) {
         let file = self.ann.upload(word.as_bytes()).await;
@@ -152,10 +161,12 @@ async fn a_team_of_the_release_is_upgraded_rolled_back_and_restored() {
     server.run_ok("hearth doctor").await;
     post(&url, "/v1/login/refresh", json!({"refresh_token": phone["refresh_token"]})).await;
     let (cid, welcome) = team.add_member().await;
+    team.demote_a_subscriber(&cid).await;
     // This version indexes the chats for it, in tables that the release does not know.
     team.ann.request_ok("PUT", "/v1/retention", json!({"keep_s": 86_400})).await;
 
     replace(&mut server, &released_hearth(), &args).await;
+    assert_eq!(team.ann.get("/v1/subscriptions").await["subscriptions"][0]["state"], "demoted");
     assert_eq!(team.ann.direct(&cid).await, welcome);
     assert_eq!(log_in(&url, "cid").await.message(&welcome, 1).await["body"], "welcome");
     assert_eq!(team.ann.get("/v1/retention").await["keep_s"], 86_400);

@@ -177,7 +177,7 @@ impl Hooks {
             Revocation::Subscription { id } => self.outgoing.revoke(tenant, &id).await?,
             Revocation::Gone { id } => self.outgoing.repeat_gone(tenant, &id).await?,
             Revocation::Demotion { id, issued_ms } => {
-                self.outgoing.repeat_demotion(tenant, &id, issued_ms).await?;
+                self.outgoing.demote(tenant, &id, issued_ms).await?;
             }
             Revocation::BotTakeover { bot, admin } => {
                 let context = &self.context;

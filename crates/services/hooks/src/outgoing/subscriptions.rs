@@ -89,7 +89,7 @@ pub(super) enum State {
     Revoked,
     /// Its creator needed the `tenant_admin` role, and has lost it. Events are held back until they
     /// regain it, or until a `resume`.
-    // Derived like `Failing`. Release 0.2.0 stored it.
+    // Derived like `Failing`, and also stored for release 0.2.0.
     Demoted,
     /// An attempt has failed, and events are waiting for a retry.
     // Derived when subscriptions are listed, and never stored.
