@@ -56,24 +56,3 @@ pub struct InvitesChanged {
 }
 
 crate::record!(Invite, InvitesChanged);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_invite_of_the_first_release_is_dated_by_its_expiry() {
-        let invite = |created_ms| Invite {
-            number: 0,
-            key: [0; 16],
-            by: UserId::new("ann").unwrap(),
-            expires_at_ms: crate::limits::INVITE_MS_DEFAULT + 500,
-            max_uses: None,
-            uses: 0,
-            revoked: false,
-            created_ver: 0,
-            created_ms,
-        };
-        assert_eq!([invite(0).granted_ms(), invite(700).granted_ms()], [500, 700]);
-    }
-}

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use super::samples;
-use crate::change::{Change, Event, Setting};
+use crate::change::{Change, Event, Invite, Setting};
 use crate::client::event::MessagePayload;
 use crate::codec::{self, Head, Numbered, Reader, Record, SKIPPABLE, Unknown};
 use crate::command::{Command, Delivery, MeshCommand, Query, UserCommand};
@@ -316,4 +316,11 @@ proptest! {
         let from = samples::from_owner()[index].1.to_bytes();
         let _ = FromOwner::from_bytes(&from[..cut.min(from.len())]);
     }
+}
+
+#[test]
+fn an_invite_of_the_first_release_is_dated_by_its_expiry() {
+    let expires_at_ms = crate::limits::INVITE_MS_DEFAULT + 500;
+    let invite = |created_ms| Invite { expires_at_ms, created_ms, ..samples::invite() };
+    assert_eq!([invite(0).granted_ms(), invite(700).granted_ms()], [500, 700]);
 }
