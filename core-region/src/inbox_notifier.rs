@@ -398,16 +398,9 @@ fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand
 #[cfg(test)]
 mod tests {
     use wire::change::{Created, MembersChanged, Role};
-    use wire::{Durability, Epoch, RegionId, ShardId, ZoneId};
 
     use super::*;
-
-    fn change(event: Event) -> Change {
-        let shard =
-            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
-        let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
-        Change { conversation, ver: 7, epoch: Epoch(1), ts_ms: 1, event }
-    }
+    use crate::samples::change;
 
     #[test]
     fn only_users_who_joined_or_left_are_notified() {

@@ -42,6 +42,8 @@ mod projector;
 mod reads;
 mod replication;
 mod restores;
+#[cfg(test)]
+mod samples;
 mod shard_table;
 mod status;
 mod step_down;

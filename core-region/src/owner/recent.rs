@@ -54,3 +54,17 @@ impl RecentMessages {
         self.0.range(skipped..).map(|bytes| Recorded::from_bytes(bytes.clone()).ok()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::message;
+
+    #[test]
+    fn only_the_newest_messages_are_kept() {
+        let mut recent = RecentMessages::default();
+        (1..=100).for_each(|seq| recent.record_committed(&message(seq)));
+        assert_eq!(recent.last(2), Some(vec![message(99), message(100)]));
+        assert_eq!(recent.last(100), None);
+    }
+}

@@ -449,3 +449,30 @@ impl ExpectedContent {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples::message;
+
+    const AS_OF: AsOf = AsOf { ver: 4, seq: 3, epoch: Epoch(1) };
+
+    #[test]
+    fn a_page_that_lacks_a_message_is_not_served() {
+        let page = Page::new(None, None, 10, (1, AS_OF.seq));
+        let accepts = |seqs: &[u64]| {
+            let messages = seqs.iter().copied().map(message).collect();
+            let answer = page.answer(messages, (AS_OF.seq, AS_OF.ver));
+            ExpectedContent::Messages(page).accepts(&answer, AS_OF)
+        };
+        assert!(accepts(&[1, 2, 3]));
+        assert_eq!([accepts(&[1, 3]), accepts(&[2, 3]), accepts(&[1, 2])], [false; 3]);
+    }
+
+    #[test]
+    fn an_empty_list_of_changes_is_served_only_at_the_head() {
+        let empty = Answer::Changes { changes: Vec::new(), head_ver: AS_OF.ver };
+        let accepts = |after_ver| ExpectedContent::Changes { after_ver }.accepts(&empty, AS_OF);
+        assert_eq!([accepts(3), accepts(4)], [false, true]);
+    }
+}

@@ -200,3 +200,14 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Unknown(_) => None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_shows_the_version_of_its_head() {
+        assert_eq!(shown_ver(&Answer::Changes { changes: Vec::new(), head_ver: 7 }), Some(7));
+        assert_eq!(shown_ver(&Answer::Noted), None);
+    }
+}
