@@ -74,7 +74,7 @@ impl InboxNotifier {
         move || Self {
             paced: PacedFrames::new(pace.clone()),
             order: NoteOrder::default(),
-            metadata: LruCache::new(METADATA_CACHE_MAX),
+            metadata: LruCache::sparse(METADATA_CACHE_MAX),
             outstanding: queue::semaphore("core_inbox_updates", OUTSTANDING_MAX),
             activity: ActivityNotes::default(),
             consent: ConsentNotes::default(),

@@ -68,7 +68,7 @@ pub(super) struct ActivityNotes {
 
 impl Default for ActivityNotes {
     fn default() -> Self {
-        Self { last_sent_ms: LruCache::new(LAST_SENT_CACHE_MAX), limiters: Arc::default() }
+        Self { last_sent_ms: LruCache::sparse(LAST_SENT_CACHE_MAX), limiters: Arc::default() }
     }
 }
 

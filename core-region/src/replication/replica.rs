@@ -93,7 +93,7 @@ impl Replica {
         let store = pages.store.without_cold().unwrap_or_else(|| pages.store.clone());
         let live = Pages { store, ..pages.clone() };
         let (verified, permits) = (
-            Mutex::new(LruCache::new(VERIFIED_RANGES_MAX)),
+            Mutex::new(LruCache::sparse(VERIFIED_RANGES_MAX)),
             queue::fair_semaphore("core_replica_reads", concurrency),
         );
         let readers = Readers::new();

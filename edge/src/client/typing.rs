@@ -14,7 +14,7 @@ pub(crate) struct HttpTyping(Mutex<LruCache<Actor, Typing>>);
 
 impl Default for HttpTyping {
     fn default() -> Self {
-        Self(Mutex::new(LruCache::new(DEVICES_MAX)))
+        Self(Mutex::new(LruCache::sparse(DEVICES_MAX)))
     }
 }
 

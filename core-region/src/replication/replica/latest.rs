@@ -40,7 +40,7 @@ pub(super) struct Readers {
 
 impl Readers {
     pub(super) fn new() -> Self {
-        let checked = Arc::new(Mutex::new(LruCache::new(READERS_MAX)));
+        let checked = Arc::new(Mutex::new(LruCache::sparse(READERS_MAX)));
         Self { checked, queries: Arc::new(Semaphore::new(QUERIES_MAX)) }
     }
 

@@ -78,9 +78,9 @@ impl InProcess {
         Self(Mutex::new(State {
             now: Duration::ZERO,
             sessions: BTreeMap::new(),
-            seen: LruCache::new(SEEN_USERS),
+            seen: LruCache::sparse(SEEN_USERS),
             seen_ttl,
-            buckets: LruCache::new(BUCKETS),
+            buckets: LruCache::sparse(BUCKETS),
             runs: BTreeMap::new(),
             pages: WeightedLru::new(ALL_PAGES_BYTES),
         }))

@@ -29,7 +29,7 @@ pub(crate) struct SignatureCache(Arc<Mutex<LruCache<CacheKey, ()>>>);
 
 impl Default for SignatureCache {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(LruCache::new(SIGNATURES_MAX))))
+        Self(Arc::new(Mutex::new(LruCache::sparse(SIGNATURES_MAX))))
     }
 }
 

@@ -87,7 +87,7 @@ impl Source for ZoneLog {
             tokio::time::sleep(PROJECTION_DELAY).await;
             let mut readers = Vec::new();
             for &shard in sent.keys() {
-                let tenants = LruCache::new(TENANTS_CACHED);
+                let tenants = LruCache::sparse(TENANTS_CACHED);
                 readers.push(Box::pin(
                     Reader { log: &log, shard, sent: &sent, tenants, opened_ms }.run(&out),
                 ));

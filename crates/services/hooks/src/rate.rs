@@ -25,7 +25,7 @@ pub(crate) struct RateLimiter {
 
 impl RateLimiter {
     pub(crate) fn new(max: u32, unit: &'static str) -> Self {
-        Self { max, unit, windows: LruCache::new(KEYS_MAX) }
+        Self { max, unit, windows: LruCache::sparse(KEYS_MAX) }
     }
 
     /// Returns `rate_limited` if the key has reached its limit in the current window.

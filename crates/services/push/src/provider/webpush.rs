@@ -45,7 +45,7 @@ impl WebPush {
     }
 
     fn new(key: Es256, subject: Option<String>) -> Self {
-        Self { key, subject, authorizations: Mutex::new(LruCache::new(ORIGINS_CACHED)) }
+        Self { key, subject, authorizations: Mutex::new(LruCache::sparse(ORIGINS_CACHED)) }
     }
 
     pub(crate) fn public_key(&self) -> String {
