@@ -109,6 +109,21 @@ fn a_false_rejection_does_not_duplicate_a_message() {
 }
 
 #[test]
+fn a_false_rejection_does_not_duplicate_a_message_of_the_backup() {
+    let (world, id, [mut ann, mut bob]) = World::with(Direct, ["ann", "bob"]);
+    let first = ann.intercept(&id, text("pay"));
+    deliver(&world, &id, &ann, &[&first]);
+    bob.idle();
+    let mut laptop = world.approved_by(&bob, "laptop");
+    bob.idle();
+    laptop.idle();
+    assert!(ann.core.rejected(&id, &["pay".into()], "mls_stale_epoch").done());
+    let second = ann.intercept(&id, text("pay"));
+    deliver(&world, &id, &ann, &[&second]);
+    assert_eq!(laptop.read(&id), ["pay", FORGED]);
+}
+
+#[test]
 fn a_false_rejection_does_not_swap_two_messages() {
     // With no final rejection, the first was rate limited and the second was accepted.
     for rejections in 0..=2 {

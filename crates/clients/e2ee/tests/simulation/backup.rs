@@ -73,6 +73,21 @@ fn a_recovery_code_restores_later_messages_edits_and_verifications() {
 }
 
 #[test]
+fn an_edit_from_the_backup_reaches_a_device_that_can_no_longer_read_the_log() {
+    let (world, id, [mut bob, mut ann]) = World::with(Group, ["bob", "ann"]);
+    bob.send(&id, "one");
+    ann.idle();
+    let code = ann.core.back_up(None).done();
+    let (mut laptop, outcome) = restored(&world, "laptop", &code);
+    assert_eq!(outcome, Ok(1));
+    bob.core.post(&id, edit(1, "first")).done();
+    ann.idle();
+    world.server().conversations.remove(&id);
+    laptop.idle();
+    assert_eq!(laptop.core.search(&|text| text == "first", 1).done().len(), 1);
+}
+
+#[test]
 fn two_devices_upload_each_change_about_once_and_keep_few_parts() {
     let (world, id, [mut ann, mut bob]) = World::with(Direct, ["ann", "bob"]);
     let code = ann.core.back_up(None).done();
