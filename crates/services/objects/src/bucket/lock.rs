@@ -9,9 +9,9 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use bytes::Bytes;
 use data_encoding::BASE64;
-use http::{HeaderName, Method};
+use http::{HeaderName, Method, StatusCode};
 use object_store::aws::AmazonS3;
-use object_store::client::HttpClient;
+use object_store::client::{HttpClient, HttpResponse};
 use object_store::signer::{SignedUrlOptions, Signer as _};
 use ring::digest;
 use serde::Deserialize;
@@ -98,7 +98,7 @@ impl ObjectLock for S3Lock {
     }
 
     async fn destroy_earlier_versions(&self, prefix: &Path) -> Result<(), Refusal> {
-        if self.get::<Versioning>(&[("versioning", "")]).await?.status.is_empty() {
+        if !self.is_versioned().await? {
             return Ok(());
         }
         let prefix = format!("{prefix}/");
@@ -125,10 +125,20 @@ impl ObjectLock for S3Lock {
 }
 
 impl S3Lock {
+    /// Returns whether versioning has ever been enabled. Some servers do not implement it.
+    async fn is_versioned(&self) -> Result<bool, Refusal> {
+        let query = [("versioning", "")];
+        let response = self.request(Method::GET, &Path::default(), &query, String::new()).await?;
+        if response.status() == StatusCode::NOT_IMPLEMENTED {
+            return Ok(false);
+        }
+        let versioning: Versioning = parse(&successful_body(response, &query).await?)?;
+        Ok(!versioning.status.is_empty())
+    }
+
     /// Requests information about the bucket.
     async fn get<T: DeserializeOwned>(&self, query: &[(&str, &str)]) -> Result<T, Refusal> {
-        let xml = self.send(Method::GET, &Path::default(), query, String::new()).await?;
-        quick_xml::de::from_reader(xml.as_ref()).map_err(|error| unavailable(&error))
+        parse(&self.send(Method::GET, &Path::default(), query, String::new()).await?)
     }
 
     async fn delete(&self, version: &Version) -> Result<(), Refusal> {
@@ -143,6 +153,16 @@ impl S3Lock {
         query: &[(&str, &str)],
         body: String,
     ) -> Result<Bytes, Refusal> {
+        successful_body(self.request(method, key, query, body).await?, query).await
+    }
+
+    async fn request(
+        &self,
+        method: Method,
+        key: &Path,
+        query: &[(&str, &str)],
+        body: String,
+    ) -> Result<HttpResponse, Refusal> {
         let mut options = SignedUrlOptions::new().with_query(query.iter().copied());
         if !body.is_empty() {
             let hash = BASE64.encode(digest::digest(&digest::SHA256, body.as_bytes()).as_ref());
@@ -153,18 +173,25 @@ impl S3Lock {
         let request = http::Request::builder().method(method).uri(url.as_str()).body(body.into());
         let mut request = request.map_err(|error| unavailable(&error))?;
         *request.headers_mut() = options.signed_headers;
-        let response = self.client.execute(request).await.map_err(|error| unavailable(&error))?;
-        let status = response.status();
-        if !status.is_success() {
-            let message = format!(
-                "the bucket answered a request for {} with {status}; check its permissions, \
-                 and that no version is locked by a default retention",
-                query.first().map_or("", |(name, _)| name)
-            );
-            return Err(Refusal { message: message.clone(), ..unavailable(&message) });
-        }
-        response.into_body().bytes().await.map_err(|error| unavailable(&error))
+        self.client.execute(request).await.map_err(|error| unavailable(&error))
     }
+}
+
+async fn successful_body(response: HttpResponse, query: &[(&str, &str)]) -> Result<Bytes, Refusal> {
+    let status = response.status();
+    if !status.is_success() {
+        let message = format!(
+            "the bucket answered a request for {} with {status}; check its permissions, \
+             and that no version is locked by a default retention",
+            query.first().map_or("", |(name, _)| name)
+        );
+        return Err(Refusal { message: message.clone(), ..unavailable(&message) });
+    }
+    response.into_body().bytes().await.map_err(|error| unavailable(&error))
+}
+
+fn parse<T: DeserializeOwned>(xml: &[u8]) -> Result<T, Refusal> {
+    quick_xml::de::from_reader(xml).map_err(|error| unavailable(&error))
 }
 
 impl Version {
