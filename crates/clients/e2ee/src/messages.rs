@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use crate::api::Message;
 use crate::bytes::{Bytes, digest, to_json};
 use crate::contacts::Quarantine;
-use crate::content::{Attachment, Content, Order, Plaintext, Undecryptable, message_id};
+use crate::content::{Attachment, Content, Order, Plaintext, Serial, Undecryptable, message_id};
 use crate::context::Context;
 use crate::host::Error;
 
@@ -111,6 +111,11 @@ impl Stored {
     pub(crate) fn is_same(&self, message: &Message) -> bool {
         let ids = self.client_msg_id.as_ref().zip(message.client_msg_id.as_ref());
         self.sender == message.sender && ids.is_none_or(|(own, shown)| own == shown)
+    }
+
+    /// Returns the serial that the sender gave to the original, if that is at its original position.
+    pub(crate) fn serial_in_place(&self) -> Option<Serial> {
+        self.origin.as_ref().filter(|_| self.edited_ms == 0 && !self.recovered)?.order.serial
     }
 
     /// Returns whether another device's copy should replace this device's. The server chooses the

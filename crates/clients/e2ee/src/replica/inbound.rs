@@ -129,6 +129,24 @@ impl Replica<'_> {
         true
     }
 
+    /// Returns whether a message from the backup contradicts the order of its sender's stored ones.
+    /// A server can swap two messages, and let each of the user's devices accept another.
+    pub(crate) async fn is_swapped(&mut self, seq: u64, message: &Stored) -> Result<bool, Error> {
+        let Some(serial) = message.serial_in_place() else { return Ok(false) };
+        let reach = RECENT_MAX as u64;
+        for other_seq in seq.saturating_sub(reach)..=seq.saturating_add(reach) {
+            let other = self.messages.get(other_seq).await?;
+            if let Some(other) = other.filter(|it| other_seq != seq && it.sender == message.sender)
+                && let Some(Serial { stream, number }) = other.serial_in_place()
+                && stream == serial.stream
+                && (other_seq < seq) != (number < serial.number)
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     pub(super) async fn on_edit(&mut self, edit: &Message) -> Result<(), Error> {
         self.track_edit(edit.seq);
         let is_own = edit.sender == self.context.user();

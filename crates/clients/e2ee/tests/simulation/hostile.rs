@@ -30,16 +30,21 @@ const STEPS: usize = 30;
 
 #[test]
 fn a_hostile_server_reads_and_forges_nothing_unnoticed() {
-    let counts = simulate(2);
+    let counts = simulate(seeds(2));
     assert!(counts.of("shown: authentic") > 100 && counts.of("shown: rejected") > 20);
     assert!(counts.of("secret from a rogue") > 100 && counts.of("mutated") > 10);
     assert!(counts.of("read by a listed member") > 0);
 }
 
 #[test]
+fn the_backup_does_not_swap_two_messages_of_which_each_device_has_accepted_one() {
+    simulate([1_799_410_522_055]);
+}
+
+#[test]
 #[ignore = "soak: mls"]
 fn a_hostile_server_reads_and_forges_nothing_unnoticed_in_many_runs() {
-    let counts = simulate(100);
+    let counts = simulate(seeds(100));
     let outcomes =
         ["read by an impostor after a warning", "shown: impostor with a warning", "backup"];
     for name in attacks::ALL.iter().map(|(name, _)| name).chain(&outcomes) {
@@ -47,9 +52,9 @@ fn a_hostile_server_reads_and_forges_nothing_unnoticed_in_many_runs() {
     }
 }
 
-fn simulate(runs: u64) -> Counts {
+fn simulate(seeds: impl IntoIterator<Item = u64>) -> Counts {
     let mut counts = Counts::default();
-    for seed in seeds(runs) {
+    for seed in seeds {
         println!("HEARTH_SEED={seed}");
         let mut run = Run::new(seed, counts);
         for kind in [Kind::Group, Kind::Direct, Kind::RegionalGroup] {

@@ -138,7 +138,9 @@ impl Device {
             // This device would still have a message that it has received, unless it was deleted.
             let has_received = replica.state.has_received(seq, message.ver);
             let known = replica.messages.get(seq).await?;
+            let is_known = known.is_some();
             if known.map_or(!has_received, |known| message.improves_on(known))
+                && !(is_known && replica.is_swapped(seq, &message).await?)
                 && replica.take_imported_place(seq, &message)
             {
                 replica.store(seq, message).await?;
