@@ -111,13 +111,29 @@ async fn verify(mesh: &Mesh, unpacked: &Path) {
     })
     .await;
     mesh.purge("global");
+
+    let path = format!("/v1/groups/{}", expected.group);
+    assert_eq!(keeper.get(&path).await["first_seq"], 1);
+    keeper.request_ok("PUT", "/v1/retention", json!({"keep_s": 1})).await;
+    eventually("the release's messages to expire", || async {
+        (keeper.get(&path).await["first_seq"] != 1).then_some(())
+    })
+    .await;
+}
+
+/// Starts a mesh in which a retention policy takes effect at once.
+fn start(data: TempDir, witnesses: &Path) -> Mesh {
+    let (path, tenant) = (data.path().join("world.toml"), "[[tenant]]\n");
+    let keys = format!("{tenant}retention_grace_s = 0\nsweep_s = 1\n");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replacen(tenant, &keys, 1)).unwrap();
+    Mesh::up_with_witnesses(data, witnesses)
 }
 
 // Each test has its own witnesses, because it would otherwise find that another copy has run since.
 async fn open_data_directory(archive: &Path) {
     let (unpacked, data) = (unpack(archive), tempfile::tempdir().unwrap());
     copy_contents(&unpacked.path().join("data"), data.path());
-    let mesh = Mesh::up_with_witnesses(data, &unpacked.path().join("witnesses"));
+    let mesh = start(data, &unpacked.path().join("witnesses"));
     verify(&mesh, unpacked.path()).await;
 }
 
@@ -127,7 +143,7 @@ async fn restore_backup(archive: &Path) {
     let mut restore = Command::new(hearth());
     restore.args(["backup", "restore", "--from"]).arg(backups).arg("--data").arg(data.path());
     run_ok(restore.env("HEARTH_WITNESS_DIR", &witnesses));
-    verify(&Mesh::up_with_witnesses(data, &witnesses), unpacked.path()).await;
+    verify(&start(data, &witnesses), unpacked.path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -48,7 +48,11 @@ async fn every_edge_rejects_a_suspended_user_until_the_suspension_is_lifted() {
     mesh.kill_9();
     mesh.start();
     for region in mesh.regions() {
-        until_status(&mal.in_region(&mesh, &region), 403).await;
+        let mal = mal.in_region(&mesh, &region);
+        let first_verdict = eventually("the edge to load the list", || async {
+            Some(mal.status("GET", "/v1/limits", Value::Null).await).filter(|it| *it != 503)
+        });
+        assert_eq!(first_verdict.await, 403);
     }
     mesh.run_ok(&["region", "kill", "eu-west"]);
     let [ann, mal] = [ann, mal].map(|user| user.in_region(&mesh, "us-east"));
