@@ -41,6 +41,9 @@ async fn reading_in_one_region_updates_receipts_and_unread_counts_in_others() {
     let (near, far) = (mesh.edge(&regions[0]), mesh.edge(&regions[2]));
     let (ann, bob) = (mesh.token("ann"), mesh.token("bob"));
     let conversation = group(&near, &ann, "tea", &["bob"]).await;
+    let mut sender = Socket::session(&near, &ann).await;
+    let mut phone = Socket::session(&far, &bob).await;
+    let mut desktop = Socket::session(&near, &bob).await;
     for (n, mentions) in [(1, json!([])), (2, json!(["bob"])), (3, json!(["bob"])), (4, json!([]))]
     {
         let send = json!({"conversation_id": conversation, "client_msg_id": format!("m{n}"),
@@ -60,9 +63,10 @@ async fn reading_in_one_region_updates_receipts_and_unread_counts_in_others() {
     let empty_direct = inbox_entry(&far, &bob, direct, |_| true).await;
     assert_eq!((&empty_direct["counterpart"], empty_direct.get("last")), (&json!("ann"), None));
 
-    let mut sender = Socket::session(&near, &ann).await;
-    let mut phone = Socket::session(&far, &bob).await;
-    let mut desktop = Socket::session(&near, &bob).await;
+    // Receipts start when the home has responded to a session's edge, which a message proves.
+    for socket in [&mut sender, &mut desktop] {
+        socket.next_of("message.new").await;
+    }
     send_receipt(&mut phone, &conversation, "read", 2).await;
     for socket in [&mut sender, &mut desktop] {
         let receipt = socket.next_of("receipt").await;
