@@ -25,7 +25,7 @@ config::section! {
     pub struct Limits: Default {
         /// Memory for cached conversations, in MiB. It is divided evenly among the shards that a core
         /// serves while no core is down, so shards that it takes over add to it. One shard uses at
-        /// most 256 MiB.
+        /// most 256 MiB. Cold history is cached in a further 1/32 of this, and in at most 64 MiB.
         cached_mib_per_core: usize = default("2048") in COUNT,
         /// Minimum round-trip time to a region at which a core there casts its votes. The owner of
         /// a shard accesses the replicas of a closer region itself, which takes a second round trip
@@ -111,6 +111,12 @@ impl Limits {
             self.voter_rtt_min = Duration::MAX;
         }
         self
+    }
+
+    /// Returns the memory for the cached objects of cold history.
+    #[must_use]
+    pub fn cached_cold_bytes(&self) -> usize {
+        self.cached_mib_per_core.min(2048) * 1024 * 1024 / 32
     }
 
     /// Lowers the cache limit of a shard to its part of the limit of a core in `region`.

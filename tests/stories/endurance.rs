@@ -29,6 +29,8 @@ const FAULT_MS: std::ops::Range<u64> = 500..9_000;
 const SETTLE: Duration = Duration::from_secs(10);
 /// Short, so that the store's caches and memtables fill sooner.
 const WRITER_PAUSE: Duration = Duration::from_millis(40);
+/// With the default, the cores' caches of cold history would fill for several hours.
+const LIMITS: &str = "[core]\ncached_mib_per_core = 256\n";
 const ROUNDS_PER_PURGE: usize = 20;
 /// Each resource's metric, and the tolerated ratio of its use at the end of the second half to its
 /// use at the start of that half.
@@ -109,11 +111,11 @@ fn start_mesh(receivers: &Receivers, dir: &Path, backups: &str) -> Mesh {
     std::fs::write(data.path().join("world.toml"), world).unwrap();
     let push = "[push]\ngrace_ms = 500\nbudget = { burst = 20, refill_s = 1 }\n";
     std::fs::write(&services, push.to_owned() + &receivers.services("")).unwrap();
-    let services = services.to_str().unwrap();
-    Mesh::up_on_with(
-        data,
-        &["--services", services, "--backup-to", backups, "--backup-every", "300"],
-    )
+    let limits = dir.join("limits.toml");
+    std::fs::write(&limits, LIMITS).unwrap();
+    let files = ["--services", services.to_str().unwrap(), "--limits", limits.to_str().unwrap()];
+    let backups = ["--backup-to", backups, "--backup-every", "300"];
+    Mesh::up_on_with(data, &[files, backups].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]

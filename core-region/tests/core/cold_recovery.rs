@@ -107,7 +107,7 @@ impl Outage {
             live.project(SHARD, vec![StampedRow::removal(row.unwrap().id, end)]).await.unwrap();
         }
         storage.is_down.store(true, SeqCst);
-        let store = cold_history::layer(live, storage.clone(), Duration::from_secs(60));
+        let store = cold_history::layer(live, storage.clone(), Duration::from_secs(60), usize::MAX);
         Self { embedded, store, storage, _dir: dir }
     }
 

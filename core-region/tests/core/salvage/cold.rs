@@ -57,7 +57,7 @@ impl Layer for FailingLookups {
         }
         self.storage.failed_lookups.fetch_add(1, SeqCst);
         let (live, empty) = (self.below.without_cold().unwrap(), Arc::new(OneObject::default()));
-        cold_history::layer(live, empty, DEADLINE).message(id, needed).await
+        cold_history::layer(live, empty, DEADLINE, usize::MAX).message(id, needed).await
     }
 }
 
@@ -95,7 +95,8 @@ async fn start(at_home: &Arc<OneObject>, elsewhere: &Arc<OneObject>) -> Outage {
     let mut harness = Harness::empty(THREE);
     let cores = ["r1/core/1", "r2/core/1", "r3/core/1"].map(node);
     for (core, storage) in cores.iter().zip([at_home, elsewhere, elsewhere]) {
-        let below = cold_history::layer(harness.store(core.region), storage.clone(), DEADLINE);
+        let below =
+            cold_history::layer(harness.store(core.region), storage.clone(), DEADLINE, usize::MAX);
         let store = Arc::new(Layered(FailingLookups { below, storage: storage.clone() }));
         harness.add_with(core, store, limits());
     }

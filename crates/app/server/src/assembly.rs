@@ -103,7 +103,9 @@ impl Node {
         let mesh = Mesh::start(options)?;
         if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &mut component {
             let client = service::ServiceClient::new(world.clone(), mesh.clone());
-            core.store = store::metered(compliance::cold::through_mesh(core.store.clone(), client));
+            let cached_bytes = core.limits.cached_cold_bytes();
+            let store = compliance::cold::through_mesh(core.store.clone(), client, cached_bytes);
+            core.store = store::metered(store);
         }
         let (component, services) = match component {
             ComponentPlan::Core(CorePlan { mesh_id, founding, store, limits, services }) => {

@@ -19,7 +19,6 @@ use wire::{ConversationId, ZoneId};
 use crate::copies::{self, Source, unavailable};
 use crate::object::Content;
 
-const CACHED_BYTES_MAX: usize = 64 << 20;
 /// The memory that a row needs in addition to its value.
 const ROW_OVERHEAD_BYTES: usize = 128;
 /// Maximum number of concurrent loads. Zones and conversations take turns.
@@ -55,8 +54,8 @@ struct Load {
 }
 
 impl Cache {
-    pub(crate) fn new(source: Arc<dyn Source>, patience: Duration) -> Self {
-        let state = State { objects: WeightedLru::new(CACHED_BYTES_MAX), loads: HashMap::new() };
+    pub(crate) fn new(source: Arc<dyn Source>, patience: Duration, bytes_max: usize) -> Self {
+        let state = State { objects: WeightedLru::new(bytes_max), loads: HashMap::new() };
         Self {
             source,
             patience,

@@ -22,9 +22,15 @@ use crate::{Source, catalogue};
 
 /// Returns a store that also reads cold history. It must be directly above the encryption layer.
 /// A read fails with [`StoreError::ColdUnavailable`] if an object takes longer than `patience`.
+/// The most recently read objects are cached in up to `cached_bytes`.
 #[must_use]
-pub fn layer(store: Arc<dyn Store>, source: Arc<dyn Source>, patience: Duration) -> Arc<dyn Store> {
-    Arc::new(Layered(Cold::new(store, Arc::new(Cache::new(source, patience)))))
+pub fn layer(
+    store: Arc<dyn Store>,
+    source: Arc<dyn Source>,
+    patience: Duration,
+    cached_bytes: usize,
+) -> Arc<dyn Store> {
+    Arc::new(Layered(Cold::new(store, Arc::new(Cache::new(source, patience, cached_bytes)))))
 }
 
 struct Cold {

@@ -64,7 +64,7 @@ async fn old_full_buckets_move_and_a_page_costs_at_most_two_reads() {
 async fn scattered_reads_combine_live_and_cold_rows() {
     use store::contract::Rows as _;
     let zone = edited(true).await;
-    let cache = Arc::new(cache::Cache::new(zone.storage.clone(), PATIENCE));
+    let cache = Arc::new(cache::Cache::new(zone.storage.clone(), PATIENCE, usize::MAX));
     let rows = layer::MergedRows { live: zone.stores.store(SHARD.home).stored_rows().0, cache };
     let keys = [2, 4, 9].map(|seq| (Kind::Message, ClusteringKey::Number(seq)));
     let found = rows.rows_at(&Partition::bucket(ID, 1), &keys).await.unwrap();
@@ -220,11 +220,23 @@ async fn a_storage_that_hangs_gets_few_requests_and_delays_only_the_first_reader
     let objects: Vec<_> = (0..200).map(|nonce| ColdObjectRow { nonce, ..object }).collect();
     zone.storage.faults.lock().extend(REGIONS.map(|region| (region, Fault::Hangs)));
     let (cache, started) =
-        (Arc::new(cache::Cache::new(zone.storage.clone(), PATIENCE)), Instant::now());
+        (Arc::new(cache::Cache::new(zone.storage.clone(), PATIENCE, usize::MAX)), Instant::now());
     assert!(join_all(objects.iter().map(|it| cache.get(it))).await.iter().all(Result::is_err));
     assert!(cache.get(&objects[0]).await.is_err());
     assert_eq!(started.elapsed(), PATIENCE);
     assert_eq!(zone.storage.take_gets(), cache::RUNNING_MAX * REGIONS.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_object_is_read_again_only_if_it_exceeds_the_cache() {
+    let zone = edited(true).await;
+    let object = catalogue::active(&zone.reader(SHARD.home), ID).await.unwrap()[0];
+    zone.storage.take_gets();
+    for (bytes_max, gets) in [(1 << 20, 1), (1, 2)] {
+        let cache = Arc::new(cache::Cache::new(zone.storage.clone(), PATIENCE, bytes_max));
+        assert_eq!(cache.get(&object).await.unwrap(), cache.get(&object).await.unwrap());
+        assert_eq!(zone.storage.take_gets(), gets);
+    }
 }
 
 #[tokio::test(start_paused = true)]

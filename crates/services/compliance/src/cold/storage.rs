@@ -21,11 +21,16 @@ use crate::zone_scan::unreadable;
 /// The sends of a conversation may be queued behind a request that waits this long for an object.
 const NODE_PATIENCE: Duration = Duration::from_secs(2);
 const COMMAND_PATIENCE: Duration = Duration::from_secs(120);
+const COMMAND_CACHED_BYTES: usize = 64 << 20;
 
 /// Adds cold history to the store of a core or worker, which need not run this service itself.
 #[must_use]
-pub fn through_mesh(store: Arc<dyn Store>, client: ServiceClient) -> Arc<dyn Store> {
-    cold_history::layer(store, Arc::new(Regions(client)), NODE_PATIENCE)
+pub fn through_mesh(
+    store: Arc<dyn Store>,
+    client: ServiceClient,
+    cached_bytes: usize,
+) -> Arc<dyn Store> {
+    cold_history::layer(store, Arc::new(Regions(client)), NODE_PATIENCE, cached_bytes)
 }
 
 /// Adds the cold history of one zone to a store that has the zone's keys.
@@ -36,7 +41,7 @@ pub fn through_storage(
     copies: Vec<Storage>,
 ) -> Arc<dyn Store> {
     let copies = copies.into_iter().map(|it| it.with_keys(store.zone_keys(zone))).collect();
-    cold_history::layer(store, Arc::new(Opened(copies)), COMMAND_PATIENCE)
+    cold_history::layer(store, Arc::new(Opened(copies)), COMMAND_PATIENCE, COMMAND_CACHED_BYTES)
 }
 
 struct Opened(Vec<Storage>);

@@ -165,7 +165,7 @@ impl Zone {
 
     /// Returns a store with an empty cache.
     pub(super) fn reader(&self, region: RegionId) -> Arc<dyn Store> {
-        layer(self.stores.store(region), self.storage.clone(), PATIENCE)
+        layer(self.stores.store(region), self.storage.clone(), PATIENCE, usize::MAX)
     }
 
     pub(super) fn revision(&self) -> catalogue::Revision {
