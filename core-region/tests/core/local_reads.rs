@@ -12,11 +12,12 @@ use conversation::projection::{ChangeEntry, StampedRow};
 use conversation::sequencer::LoadedConversation;
 use hearth_core_region::Limits;
 use store::{InboxLine, Layer, Layered, Store, StoreError};
+use tokio::time::timeout;
 use topology::placement::{self, LiveNodes};
 use wire::change::Recorded;
 use wire::command::{Actor, Answer, Query, UserCommand};
-use wire::stream::{FromOwner, Purpose, ToReplica};
-use wire::{ClientMsgId, ConversationId, Durability, Position, RegionId, ShardId, UserId};
+use wire::stream::{Announcement, FromOwner, Purpose, ToReplica};
+use wire::{ClientMsgId, ConversationId, Durability, Epoch, Position, RegionId, ShardId, UserId};
 
 use super::edge::{Edge, actor, newest, user};
 use super::harness::{DEADLINE, Harness, ONE, THREE, eventually, node};
@@ -257,6 +258,32 @@ async fn reads_become_local_again_after_a_takeover() {
         assert!(started.elapsed() < DEADLINE, "the replica never learned the head");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_core_cannot_announce_a_shard_of_a_zone_that_excludes_its_region() {
+    let zone = "[[zone]]\nid = 2\nname = 'near'\nregions = ['one']\nshards = 1\n";
+    let tenant = "[[tenant]]\nname = 'near'\nzone = 'near'\ndurability = 'region'\n";
+    let mut harness = Harness::start(&[THREE, zone, tenant].concat()).await;
+    let edge = harness.edge(&node("r1/edge/1"));
+    let shard = harness.world.all_shards().into_iter().find(|it| it.zone.0 == 2).unwrap();
+    let (ann, id) = (actor("near", "ann"), edge.group_in(shard));
+    settle().await;
+    edge.create(&ann, id, &[]).await;
+    edge.send(&ann, id, "m-1", "hello").await;
+
+    let (liar, victim) = (harness.join(&node("r2/core/2"), true), node("r1/core/1"));
+    let mut subscription = loop {
+        let (peer, purpose, channel) = timeout(DEADLINE, liar.accept()).await.unwrap().unwrap();
+        if peer == victim && purpose == Purpose::Replica {
+            break channel;
+        }
+    };
+    // If this term were recorded, the announcements of the real owner would be ignored.
+    let forged = Announcement::Frame { shard, term: Epoch(1_000), heads: Vec::new() };
+    subscription.send(forged.to_bytes()).await.unwrap();
+    settle().await;
+    assert_eq!(head_in(&edge, 1, &ann, id).await, Some(1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -119,6 +119,25 @@ async fn the_lists_survive_a_crash_and_a_page_reads_only_its_own_conversations()
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unread_reply_counts_once_and_only_in_the_badge_of_its_own_conversation() {
+    let (_harness, edge, [ann, bob, ..], id) = setup("demo", Durability::MultiRegion).await;
+    let other = edge.group_in(id.shard);
+    edge.create(&ann, other, &["bob"]).await;
+    edge.request(&ann, other, message("1", None, &["bob"])).await.unwrap();
+    edge.request(&bob, id, message("root", None, &[])).await.unwrap();
+    edge.request(&ann, id, message("2", Some(1), &["bob"])).await.unwrap();
+    settle().await;
+    let stream = edge.world.user_stream_id(&bob.tenant, &bob.user).unwrap();
+    let answer = edge.query(&bob, stream, Query::Badges).await;
+    let Ok(Answer::Recent { lines, .. }) = answer else { panic!("{answer:?}") };
+    let counts = |id| {
+        let preview = &lines.iter().find(|it| it.conversation == id).unwrap().preview;
+        (preview.replies, preview.mentions)
+    };
+    assert_eq!([id, other].map(counts), [(1, 0), (0, 1)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn followers_are_notified_until_the_whole_thread_has_expired() {
     let (mut harness, edge, [ann, bob, cat, dan, eve], id) =
         setup("demo", Durability::MultiRegion).await;

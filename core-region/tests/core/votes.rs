@@ -186,7 +186,10 @@ async fn the_first_ack_takes_two_round_trips_after_a_failure_is_detected() {
     sender.flush().await;
     sleep(ONE_WAY * 3 / 2).await;
     scene.harness.kill(&node("r1/core/1"));
-    let detected = scene.leaves(&successor, Stage::Elsewhere).await;
+    let membership = scene.harness.cores[&successor].mesh.membership();
+    let is_dead = || !membership.borrow().is_alive(&node("r1/core/1"));
+    let detected = eventually("the failure to be detected", || is_dead().then(Instant::now)).await;
+    scene.leaves(&successor, Stage::Elsewhere).await;
     let mut stream = open(&far, &successor, Purpose::Shard(id.shard)).await;
     let next = ack(stream.command(&ann(), id, send("b", "x")).await.unwrap());
     assert_eq!((next.seq, round_trips(detected)), (3, 2.0));

@@ -178,4 +178,29 @@ mod tests {
         revocations.forget_erased(&erased);
         assert_eq!(users.map(|user| revocations.of(&tenant, &user).is_some()), [false, true]);
     }
+
+    #[test]
+    fn a_postdated_token_is_dated_by_its_first_use_unless_hearth_has_issued_it() {
+        let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ann").unwrap());
+        let issuer = auth::DevIssuer::from_seed([1; 32]);
+        let options = auth::VerifierOptions {
+            tenants: vec![tenant.clone()],
+            issuers: Vec::new(),
+            dev: Some(issuer.public_key()),
+            stream: auth::StreamKey::from_seed([2; 32]),
+        };
+        let (verifier, now_ms) = (auth::Verifier::new(options).unwrap(), 1_000);
+        let token = issuer.issue(&tenant, &user, None, 60, 5_000);
+        let external = verifier.verify_identity(&token, now_ms).unwrap();
+        let iat_ms = external.issued.user_ms;
+        // A logout finds its tokens by their date.
+        let account = Claims { roles_ms: Some(0), ..external.clone() };
+        let stream = Claims { kind: TokenKind::Stream, ..external.clone() };
+        let dates = [external, account, stream].map(|claims| {
+            let (Dating::Known(date_ms) | Dating::Suspect(date_ms)) =
+                Revocations::new().date_of(&claims, now_ms);
+            date_ms
+        });
+        assert_eq!(dates, [now_ms, iat_ms, iat_ms]);
+    }
 }

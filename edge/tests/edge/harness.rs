@@ -118,15 +118,15 @@ pub(crate) async fn wait_until(description: &str, mut condition: impl FnMut() ->
 
 /// Starts a mesh node with `others` as its peers.
 fn join_mesh(ca: &MeshCa, name: &str, others: &[Mesh]) -> Mesh {
+    Mesh::start(mesh_options(ca, name, others)).unwrap()
+}
+
+fn mesh_options(ca: &MeshCa, name: &str, others: &[Mesh]) -> MeshOptions {
     let node: NodeId = name.parse().unwrap();
     let identity = ca.issue(&node).unwrap();
     let bind_addr = "127.0.0.1:0".parse().unwrap();
     let peers = others.iter().map(|other| (other.node().clone(), other.local_addr())).collect();
-    Mesh::start(MeshOptions {
-        peers,
-        ..MeshOptions::new(node, identity, bind_addr, Arc::new(OsNet))
-    })
-    .unwrap()
+    MeshOptions { peers, ..MeshOptions::new(node, identity, bind_addr, Arc::new(OsNet)) }
 }
 
 async fn start(
@@ -253,6 +253,18 @@ impl Harness {
         })
         .await;
         RemoteEdge { edge, mesh }
+    }
+
+    /// Starts a worker's mesh node that offers a service, and waits until the edge knows it.
+    pub(crate) async fn worker(&self, service: &str) -> Mesh {
+        let mut peers: Vec<Mesh> = self.cores.iter().flatten().cloned().collect();
+        peers.push(self.mesh.clone());
+        let mut options = mesh_options(&self.ca, "r1/worker/1", &peers);
+        options.features.offer(service);
+        let mesh = Mesh::start(options).unwrap();
+        let is_offered = || shard_client::calls::is_offered(&self.mesh, service);
+        wait_until("the edge knows the service", is_offered).await;
+        mesh
     }
 
     pub(crate) fn device_token(&self, user_name: &str, device: &str) -> String {

@@ -23,6 +23,7 @@ mod proxies;
 mod rates;
 mod receipts;
 mod region;
+mod restore;
 mod resume;
 mod socket;
 mod tls;

@@ -274,3 +274,13 @@ fn the_roles_of_cassandra_are_replicated_to_every_region() {
     let statement = &init.files()[database::REPLICATION_FILE];
     assert_eq!(statement.matches("': 1").count(), 3, "{statement}");
 }
+
+#[test]
+fn only_a_worker_gets_a_default_services_file() {
+    let init = Fixture::new();
+    init.run(&(EXAMPLE.to_owned() + &host("eu-3", "10.1.0.13", "worker")), false).unwrap();
+    let files = init.files();
+    let services: Vec<_> = files.keys().filter(|path| path.ends_with("/services.toml")).collect();
+    assert_eq!(services, ["eu-3/worker/services.toml"]);
+    assert!(files["eu-3/worker.toml"].contains("worker/services.toml"));
+}

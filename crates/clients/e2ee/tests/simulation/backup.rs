@@ -3,7 +3,8 @@
 use hearth_e2ee::{ARCHIVE_NAME, Status, Trust, Wait};
 
 use crate::client::{Client, edit, text};
-use crate::machine::{Machine, Operation};
+use crate::machine::{Fault, Machine, Operation};
+use crate::random::Random;
 use crate::server::Conversation;
 use crate::server::Kind::{Direct, Group};
 use crate::world::{HOUR_MS, World};
@@ -296,6 +297,28 @@ fn an_offline_member_reads_on_after_a_restore_has_lost_her_epoch() {
     bob.restart();
     bob.idle();
     assert_eq!(bob.read(&id), ["kept", "while she is away"]);
+}
+
+#[test]
+fn a_failed_request_does_not_skip_the_reset_that_an_offline_member_needs() {
+    for requests_before in 0..12 {
+        let (world, id, [mut ann, mut bob]) = World::with(Direct, ["ann", "bob"]);
+        let copy = world.server().conversations.clone();
+        world.pass(8 * 24 * HOUR_MS);
+        bob.send(&id, "lost with its commit");
+        restore_server(&world, copy);
+        // With this seed, the failed request has no effect.
+        let fault = Fault { calls_before: 0, is_crash: false, random: Random(2) };
+        let machine = ann.machine.clone();
+        let fail = move || machine.state().fault = Some(fault);
+        ann.machine.state().race = Some((requests_before, Box::new(fail)));
+        _ = ann.core.prepare(&id).attempt();
+        ann.machine.state().race = None;
+        ann.send(&id, "while she is away");
+        bob.restart();
+        bob.idle();
+        assert_eq!(bob.read(&id), ["while she is away"], "{requests_before}");
+    }
 }
 
 #[test]
