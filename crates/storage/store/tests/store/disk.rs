@@ -189,6 +189,13 @@ async fn a_full_disk_is_not_reported_as_data_loss_on_opening() {
     assert_eq!(slots(&embedded, RegionId(2), LOCAL).await, [0]);
 }
 
+/// Renames the directory first, so that its replica cannot create a file during the deletion.
+fn delete_while_open(path: &std::path::Path) {
+    let deleted = path.with_extension("deleted");
+    std::fs::rename(path, &deleted).unwrap();
+    std::fs::remove_dir_all(deleted).unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_directory_is_refilled_before_the_replica_joins_a_quorum() {
     let dir = tempfile::tempdir().unwrap();
@@ -196,7 +203,7 @@ async fn a_deleted_directory_is_refilled_before_the_replica_joins_a_quorum() {
     for slot in 0..30 {
         append(&embedded, RegionId(1), MULTI_REGION, slot).await.unwrap();
     }
-    std::fs::remove_dir_all(dir.path().join("three")).unwrap();
+    delete_while_open(&dir.path().join("three"));
     wait_until("the directory is refilled", || {
         embedded.status(RegionId(3)) == RegionState::Open
             && dir.path().join("three/commits").exists()
@@ -215,7 +222,7 @@ async fn losing_single_region_data_with_a_deleted_directory_is_reported() {
     options.delay = Some(std::sync::Arc::new(|_, _| Duration::from_secs(3_600)));
     let (embedded, _) = Embedded::open(options).unwrap();
     append(&embedded, RegionId(2), LOCAL, 0).await.unwrap();
-    std::fs::remove_dir_all(dir.path().join("two")).unwrap();
+    delete_while_open(&dir.path().join("two"));
     let is_reported = || match embedded.status(RegionId(2)) {
         RegionState::Failed(reason) => reason.contains("by this replica alone"),
         _ => false,
