@@ -190,7 +190,7 @@ async fn a_full_disk_is_not_reported_as_data_loss_on_opening() {
 }
 
 /// Renames the directory first, so that its replica cannot create a file during the deletion.
-fn delete_while_open(path: &std::path::Path) {
+fn delete_while_open(path: &Path) {
     let deleted = path.with_extension("deleted");
     std::fs::rename(path, &deleted).unwrap();
     std::fs::remove_dir_all(deleted).unwrap();
