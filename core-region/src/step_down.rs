@@ -35,6 +35,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long probes must succeed before shards move back.
 const HOLD_DOWN: Duration = Duration::from_secs(3);
+/// How long they must succeed while all candidates are draining, so that the others recover too.
+const HOLD_DOWN_SHARED: Duration = Duration::from_secs(6);
 /// Earlier step-downs are forgotten after this long without a stall.
 const HISTORY_KEPT: Duration = Duration::from_secs(60);
 /// Bounds the delays that [`History`] doubles, at about three minutes.
@@ -212,22 +214,42 @@ impl StepDown {
         }
     }
 
-    /// Waits until no shard is stalled and probes have succeeded for a while. One probe is
-    /// enough if the shard is still here, because then no other core could commit either.
+    /// Waits until no shard is stalled and probes have succeeded for a while. One probe is enough if
+    /// the shard has yet to move.
+    ///
+    /// If all candidates are draining, the first to return is given all their shards. It therefore
+    /// waits longer, and the others follow it before anything moves, unless their probe fails.
     async fn wait_for_recovery(&self, progress: &Progress, history: &mut History) {
         let mut failed_at = Instant::now();
+        let mut is_shared = false;
         loop {
             let next_probe = Instant::now() + PROBE_INTERVAL;
-            let is_healthy = self.probe(progress.shard()).await
-                && !self.stalled().any(|(it, _)| self.has_alternative(it.shard()));
+            let can_write = self.probe(progress.shard()).await;
             self.record_trouble(history);
-            if !is_healthy {
+            let was_shared =
+                std::mem::replace(&mut is_shared, self.are_all_draining(progress.shard()));
+            if can_write && was_shared && !is_shared {
+                return;
+            }
+            let hold_down = match (is_shared, progress.is_serving()) {
+                (true, _) if mutants::is_active("no-core-returns-first") => Duration::MAX,
+                (true, _) => HOLD_DOWN_SHARED,
+                (false, true) => Duration::ZERO,
+                (false, false) => history.hold_down(),
+            };
+            if !can_write || self.stalled().any(|(it, _)| self.has_alternative(it.shard())) {
                 failed_at = Instant::now();
-            } else if progress.is_serving() || failed_at.elapsed() >= history.hold_down() {
+            } else if failed_at.elapsed() >= hold_down {
                 return;
             }
             sleep_until(next_probe).await;
         }
+    }
+
+    /// Returns whether no core that could serve the shard is in service.
+    fn are_all_draining(&self, shard: ShardId) -> bool {
+        let live = LiveNodes::from_view(self.mesh.membership().borrow().draining_flags());
+        placement::candidates(&self.world, &shard, &live).is_empty()
     }
 
     /// Cores of other regions count as remote, or all other cores if there is only one region.
