@@ -35,7 +35,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long probes must succeed before shards move back.
 const HOLD_DOWN: Duration = Duration::from_secs(3);
-/// How long they must succeed while all candidates are draining, so that the others recover too.
+/// How long they must succeed while all cores are draining, so that the others recover too.
 const HOLD_DOWN_SHARED: Duration = Duration::from_secs(6);
 /// Earlier step-downs are forgotten after this long without a stall.
 const HISTORY_KEPT: Duration = Duration::from_secs(60);
@@ -217,7 +217,7 @@ impl StepDown {
     /// Waits until no shard is stalled and probes have succeeded for a while. One probe is enough if
     /// the shard has yet to move.
     ///
-    /// If all candidates are draining, the first to return is given all their shards. It therefore
+    /// If all cores are draining, the first to return is given all their shards. It therefore
     /// waits longer, and the others follow it before anything moves, unless their probe fails.
     async fn wait_for_recovery(&self, progress: &Progress, history: &mut History) {
         let mut failed_at = Instant::now();
@@ -246,10 +246,13 @@ impl StepDown {
         }
     }
 
-    /// Returns whether no core that could serve the shard is in service.
+    /// Returns whether no core is in service in any of this core's zones. A core that is cut off from
+    /// the shard's other candidates cannot tell.
     fn are_all_draining(&self, shard: ShardId) -> bool {
         let live = LiveNodes::from_view(self.mesh.membership().borrow().draining_flags());
-        placement::candidates(&self.world, &shard, &live).is_empty()
+        let mut regions = self.world.zones_of(self.mesh.node().region).flat_map(|it| &it.regions);
+        regions.all(|region| live.in_region(*region).next().is_none())
+            && self.has_alternative(shard)
     }
 
     /// Cores of other regions count as remote, or all other cores if there is only one region.
