@@ -36,6 +36,7 @@ type Loaded = Result<Arc<Content>, StoreError>;
 pub(crate) struct Cache {
     source: Arc<dyn Source>,
     patience: Duration,
+    bytes_max: usize,
     state: Mutex<State>,
     logged_at: Mutex<Option<Instant>>,
     turns: FairSemaphore<ZoneId, ConversationId>,
@@ -59,6 +60,7 @@ impl Cache {
         Self {
             source,
             patience,
+            bytes_max,
             state: Mutex::new(state),
             logged_at: Mutex::default(),
             turns: FairSemaphore::new(RUNNING_MAX),
@@ -133,7 +135,8 @@ impl Cache {
         state.loads.remove(&key(object));
         if let Ok(content) = loaded {
             let bytes = content.values().map(|(_, value)| value.len() + ROW_OVERHEAD_BYTES).sum();
-            state.objects.put(key(object), content.clone(), bytes);
+            // Even an oversized object stays, because the retry after a slow load needs it.
+            state.objects.put(key(object), content.clone(), self.bytes_max.min(bytes));
         }
     }
 }

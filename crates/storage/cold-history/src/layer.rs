@@ -22,7 +22,7 @@ use crate::{Source, catalogue};
 
 /// Returns a store that also reads cold history. It must be directly above the encryption layer.
 /// A read fails with [`StoreError::ColdUnavailable`] if an object takes longer than `patience`.
-/// The most recently read objects are cached in up to `cached_bytes`.
+/// The most recently read objects are cached in up to `cached_bytes`, and the last one always.
 #[must_use]
 pub fn layer(
     store: Arc<dyn Store>,

@@ -228,13 +228,15 @@ async fn a_storage_that_hangs_gets_few_requests_and_delays_only_the_first_reader
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_object_is_read_again_only_if_it_exceeds_the_cache() {
+async fn a_small_cache_keeps_only_the_last_object() {
     let zone = edited(true).await;
-    let object = catalogue::active(&zone.reader(SHARD.home), ID).await.unwrap()[0];
+    let objects = catalogue::active(&zone.reader(SHARD.home), ID).await.unwrap();
     zone.storage.take_gets();
-    for (bytes_max, gets) in [(1 << 20, 1), (1, 2)] {
+    for (bytes_max, gets) in [(usize::MAX, 2), (1, 3)] {
         let cache = Arc::new(cache::Cache::new(zone.storage.clone(), PATIENCE, bytes_max));
-        assert_eq!(cache.get(&object).await.unwrap(), cache.get(&object).await.unwrap());
+        for n in [0, 0, 1, 0] {
+            cache.get(&objects[n]).await.unwrap();
+        }
         assert_eq!(zone.storage.take_gets(), gets);
     }
 }
