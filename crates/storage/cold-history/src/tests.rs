@@ -229,7 +229,10 @@ async fn a_storage_that_hangs_gets_few_requests_and_delays_only_the_first_reader
 
 #[tokio::test(start_paused = true)]
 async fn a_small_cache_keeps_only_the_last_object() {
-    let zone = edited(true).await;
+    let zone = Zone::with_messages(4_300).await;
+    for first in [1, 2_049] {
+        zone.archiver().archive(&CHAT, first).await.unwrap();
+    }
     let objects = catalogue::active(&zone.reader(SHARD.home), ID).await.unwrap();
     zone.storage.take_gets();
     for (bytes_max, gets) in [(usize::MAX, 2), (1, 3)] {
