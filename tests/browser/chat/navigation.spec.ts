@@ -28,9 +28,8 @@ test("a forwarded message keeps its files and mentions nobody", async ({ chat })
   await tab.press("Close");
   await tab.inboxRow("Kitchen").click();
   await expect(tab.message("Recipe")).toContainText("Forwarded");
-  // The list hides a row until it has measured it.
-  await expect(tab.message("Recipe")).toBeVisible();
-  await tab.checkView("forwarded");
+  // The list hides its rows while it measures them, which it can do twice as a conversation opens.
+  await expect(() => tab.checkView("forwarded")).toPass({ timeout: 30_000 });
 });
 
 test("links and dates lead to messages, also behind a page of replies", async ({ chat }) => {
