@@ -35,8 +35,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// How long probes must succeed before shards move back.
 const HOLD_DOWN: Duration = Duration::from_secs(3);
-/// How long they must succeed while all cores are draining, so that the others recover too.
-const HOLD_DOWN_SHARED: Duration = Duration::from_secs(6);
 /// Earlier step-downs are forgotten after this long without a stall.
 const HISTORY_KEPT: Duration = Duration::from_secs(60);
 /// Bounds the delays that [`History`] doubles, at about three minutes.
@@ -214,45 +212,22 @@ impl StepDown {
         }
     }
 
-    /// Waits until no shard is stalled and probes have succeeded for a while. One probe is enough if
-    /// the shard has yet to move.
-    ///
-    /// If all cores are draining, the first to return is given all their shards. It therefore
-    /// waits longer, and the others follow it before anything moves, unless their probe fails.
+    /// Waits until no shard is stalled and probes have succeeded for a while. One probe is
+    /// enough if the shard is still here, because then no other core could commit either.
     async fn wait_for_recovery(&self, progress: &Progress, history: &mut History) {
         let mut failed_at = Instant::now();
-        let mut is_shared = false;
         loop {
             let next_probe = Instant::now() + PROBE_INTERVAL;
-            let can_write = self.probe(progress.shard()).await;
+            let is_healthy = self.probe(progress.shard()).await
+                && !self.stalled().any(|(it, _)| self.has_alternative(it.shard()));
             self.record_trouble(history);
-            let was_shared =
-                std::mem::replace(&mut is_shared, self.are_all_draining(progress.shard()));
-            if can_write && was_shared && !is_shared {
-                return;
-            }
-            let hold_down = match (is_shared, progress.is_serving()) {
-                (true, _) if mutants::is_active("no-core-returns-first") => Duration::MAX,
-                (true, _) => HOLD_DOWN_SHARED,
-                (false, true) => Duration::ZERO,
-                (false, false) => history.hold_down(),
-            };
-            if !can_write || self.stalled().any(|(it, _)| self.has_alternative(it.shard())) {
+            if !is_healthy {
                 failed_at = Instant::now();
-            } else if failed_at.elapsed() >= hold_down {
+            } else if progress.is_serving() || failed_at.elapsed() >= history.hold_down() {
                 return;
             }
             sleep_until(next_probe).await;
         }
-    }
-
-    /// Returns whether no core is in service in any of this core's zones. A core that is cut off from
-    /// the shard's other candidates cannot tell.
-    fn are_all_draining(&self, shard: ShardId) -> bool {
-        let live = LiveNodes::from_view(self.mesh.membership().borrow().draining_flags());
-        let mut regions = self.world.zones_of(self.mesh.node().region).flat_map(|it| &it.regions);
-        regions.all(|region| live.in_region(*region).next().is_none())
-            && self.has_alternative(shard)
     }
 
     /// Cores of other regions count as remote, or all other cores if there is only one region.

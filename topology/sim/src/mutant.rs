@@ -142,8 +142,6 @@ pub enum Mutant {
     PreloadIgnoresGaps,
     /// An owner that cannot commit keeps its shards.
     StalledOwnerStays,
-    /// When all cores have stepped down, each waits for another to return.
-    NoCoreReturnsFirst,
     /// A region that was cut off acts on its verdicts from that time as soon as it sees a majority.
     ReturningRegionClaims,
 }
@@ -203,7 +201,6 @@ impl Mutant {
             Self::ProvisionalAckReleased => Some("provisional-ack-released"),
             Self::PreloadIgnoresGaps => Some("preload-ignores-gaps"),
             Self::StalledOwnerStays => Some("stalled-owner-stays"),
-            Self::NoCoreReturnsFirst => Some("no-core-returns-first"),
             Self::ReturningRegionClaims => Some("returning-region-claims"),
             _ => None,
         }

@@ -136,7 +136,6 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::SalvageUnflagged => shipped("region-failover").unwrap(),
             Mutant::IsolatedCoreClaims => shipped("shut-out-core").unwrap(),
             Mutant::StalledOwnerStays => shipped("half-alive").unwrap(),
-            Mutant::NoCoreReturnsFirst => in_small_world(include_str!("slow-recovery.toml")),
             Mutant::ReturningRegionClaims => in_small_world(include_str!("staggered-heal.toml")),
             Mutant::ClockSkewIgnored => shipped("wrong-clock").unwrap(),
             Mutant::FalseGossipAccepted => shipped("liar").unwrap(),

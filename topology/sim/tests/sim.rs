@@ -163,12 +163,6 @@ fn no_shard_moves_if_every_core_loses_the_store() {
 }
 
 #[test]
-fn the_first_core_to_regain_the_store_is_not_given_all_shards() {
-    // Only the shard of the last core moves, away and back.
-    assert_eq!(step_downs_and_takeovers(include_str!("slow-recovery.toml")), (4, 2));
-}
-
-#[test]
 #[ignore = "soak: simulator"]
 fn service_continues_when_a_step_down_meets_further_trouble() {
     let mut world = with_edges(&draw::small_world(), 1);
