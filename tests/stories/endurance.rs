@@ -90,9 +90,7 @@ fn growing_resources(samples: &[[f64; RESOURCES.len()]]) -> Vec<&'static str> {
             values[values.len() / 2]
         });
         println!("{name}: {medians:?}");
-        // Pools of blocking threads grow in a burst and shrink later, so only a new peak is a leak.
-        let earlier = if name == "process_threads" { &medians[..4] } else { &medians[3..4] };
-        if earlier.iter().all(|median| medians[5] > median * ratio_max) {
+        if medians[5] > medians[3] * ratio_max {
             growing.push(name);
         }
     }
@@ -104,13 +102,6 @@ fn only_growth_in_the_second_half_counts_as_a_leak() {
     let sample = |n: u32| [100 + n.min(30), 100 + n, 100, if n == 59 { 900 } else { 100 }];
     let samples: Vec<_> = (0..60).map(|n| sample(n).map(f64::from)).collect();
     assert_eq!(growing_resources(&samples), ["process_open_fds"]);
-}
-
-#[test]
-fn threads_count_as_a_leak_only_above_their_earlier_peak() {
-    let leaks = |threads: [f64; 6]| growing_resources(&threads.map(|it| [1.0, 1.0, it, 1.0]));
-    assert!(leaks([80.0, 120.0, 140.0, 110.0, 100.0, 130.0]).is_empty());
-    assert_eq!(leaks([80.0, 90.0, 100.0, 110.0, 120.0, 130.0]), ["process_threads"]);
 }
 
 fn start_mesh(receivers: &Receivers, dir: &Path, backups: &str) -> Mesh {

@@ -29,6 +29,7 @@ test("a forwarded message keeps its files and mentions nobody", async ({ chat })
   await tab.inboxRow("Kitchen").click();
   await expect(tab.message("Recipe")).toContainText("Forwarded");
   // The list hides its rows while it measures them, which it can do twice as a conversation opens.
+  await expect(tab.message("Recipe")).toBeVisible();
   await expect(() => tab.checkView("forwarded")).toPass({ timeout: 30_000 });
 });
 
