@@ -217,6 +217,10 @@ impl Progress {
         self.state.borrow().stage() == Stage::Serving
     }
 
+    pub(crate) fn is_held_or_claimed(&self) -> bool {
+        !matches!(self.state.borrow().stage(), Stage::Starting | Stage::Elsewhere)
+    }
+
     pub(crate) fn stall(&self) -> Option<Stall> {
         self.status.lock().stall
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conversation::log::LogFrame;
+use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _};
 use mesh::{Membership, Mesh, NodeState};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -33,6 +34,10 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 /// whose store is uniformly slow does not return.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// A core with more shards than this waits longer for a probe to succeed. Its own takeovers can slow
+/// the store down, and stepping down would cause many more.
+const MANY_SHARDS: usize = 16;
+const MANY_SHARDS_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long probes must succeed before shards move back.
 const HOLD_DOWN: Duration = Duration::from_secs(3);
 /// Earlier step-downs are forgotten after this long without a stall.
@@ -134,12 +139,26 @@ impl StepDown {
     /// Waits for a stalled shard that another core may be able to serve. A stalled commit is
     /// sufficient. Other stalls also have causes that are the same on every core, so they count
     /// only if a probe fails too.
-    async fn wait_for_fault(&self, history: &mut History) -> (&Progress, Stall) {
+    async fn wait_for_fault<'a>(&'a self, history: &mut History) -> (&'a Progress, Stall) {
         // The time without an alternative does not count, or a region that was cut off would step
         // down as soon as it is back.
         let mut last_without_alternative = HashMap::new();
+        let confirm = async |(progress, stall): (&'a Progress, Stall)| {
+            let shard = progress.shard();
+            if self.is_store_failing(shard).await && self.has_alternative(shard) {
+                return Some((progress, stall));
+            }
+            sleep(PROBE_INTERVAL).await;
+            None
+        };
+        // A commit that stalls meanwhile does not wait for the probe.
+        let mut confirmation = std::pin::pin!(Fuse::terminated());
         loop {
-            self.stalls.notified().await;
+            tokio::select! {
+                biased;
+                Some(fault) = &mut confirmation => return fault,
+                () = self.stalls.notified() => {}
+            }
             self.record_trouble(history);
             let lasting = self.stalled().filter(|(progress, stall)| {
                 let shard = progress.shard();
@@ -157,11 +176,26 @@ impl StepDown {
             else {
                 continue;
             };
-            if stall.cause.is_commit() || !self.probe(progress.shard()).await {
+            if stall.cause.is_commit() {
                 return (progress, stall);
             }
-            sleep(PROBE_INTERVAL).await;
+            if confirmation.is_terminated() {
+                confirmation.set(confirm((progress, stall)).fuse());
+            }
         }
+    }
+
+    async fn is_store_failing(&self, shard: ShardId) -> bool {
+        if self.shards.iter().filter(|it| it.is_held_or_claimed()).count() <= MANY_SHARDS {
+            return !self.probe(shard).await;
+        }
+        let succeeds = async {
+            while self.write_and_read(shard).await.is_err() {
+                sleep(PROBE_INTERVAL).await;
+            }
+        };
+        timeout(MANY_SHARDS_PROBE_TIMEOUT, succeeds).await.is_err()
+            && !mutants::is_active("large-core-stays")
     }
 
     /// Probes whenever a neighbour starts draining, and returns if two probes fail. Otherwise, in a
@@ -183,7 +217,7 @@ impl StepDown {
             if std::mem::replace(&mut before, now) < now
                 && let Some(progress) = movable
                 && !self.probe(progress.shard()).await
-                && !self.probe(progress.shard()).await
+                && self.is_store_failing(progress.shard()).await
             {
                 return (
                     progress,
@@ -238,19 +272,20 @@ impl StepDown {
         history.on_trouble(membership, |it| it.role == NodeRole::Core && it != me && is_apart(it));
     }
 
-    /// Returns whether this core can perform the steps of a commit with a frame of the maximum size,
-    /// and read it back. A small write can succeed while real ones hang.
     async fn probe(&self, shard: ShardId) -> bool {
-        let probe = async {
-            let local = self.store.local();
-            // No term has epoch 0, so the row is void. The next trim removes it.
-            let at = Position { epoch: Epoch(0), slot: local.trimmed(shard).await? };
-            self.store.append(shard, at, padded_frame(at)).await?;
-            self.store.fence(shard).await?;
-            local.read_log(shard, at.slot, 1).await?;
-            Ok::<_, StoreError>(())
-        };
-        timeout(PROBE_TIMEOUT, probe).await.is_ok_and(|result| result.is_ok())
+        timeout(PROBE_TIMEOUT, self.write_and_read(shard)).await.is_ok_and(|result| result.is_ok())
+    }
+
+    /// Performs the steps of a commit with a frame of the maximum size, and reads it back. A small
+    /// write can succeed while real ones hang.
+    async fn write_and_read(&self, shard: ShardId) -> Result<(), StoreError> {
+        let local = self.store.local();
+        // No term has epoch 0, so the row is void. The next trim removes it.
+        let at = Position { epoch: Epoch(0), slot: local.trimmed(shard).await? };
+        self.store.append(shard, at, padded_frame(at)).await?;
+        self.store.fence(shard).await?;
+        local.read_log(shard, at.slot, 1).await?;
+        Ok(())
     }
 }
 

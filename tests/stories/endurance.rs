@@ -5,7 +5,8 @@
 
 mod office;
 
-use std::path::Path;
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use client::Trust;
@@ -78,6 +79,16 @@ async fn start_load(mesh: &Mesh, pace: Pace) -> Load {
     Load::start_at(&mesh.dir().join("keys"), edges, Trust::system(), pace).await
 }
 
+/// Counts the store's table files that are open. Their number grows with the data, up to the size
+/// of fjall's cache of descriptors. A deleted file or a second descriptor is not counted, because
+/// that may be a leak.
+fn open_table_files(mesh: &Mesh) -> usize {
+    let descriptors = std::fs::read_dir(format!("/proc/{}/fd", mesh.pid())).unwrap().flatten();
+    let files = descriptors.filter_map(|it| std::fs::read_link(it.path()).ok());
+    let is_table = |it: &PathBuf| it.parent().is_some_and(|dir| dir.ends_with("tables"));
+    files.filter(|it| is_table(it) && it.exists()).collect::<HashSet<_>>().len()
+}
+
 /// Returns the resources whose median in the last third of the second half exceeds that in its
 /// first third by more than is tolerated. Prints the median of every sixth of the run.
 fn growing_resources(samples: &[[f64; RESOURCES.len()]]) -> Vec<&'static str> {
@@ -138,8 +149,11 @@ async fn two_hours_of_mixed_traffic_and_faults_lose_and_leak_nothing() {
         tokio::join!(inject_fault(&mesh, &mut rng, &load), Box::pin(office.host_guest(&mesh)));
         let mut series = http::series(&mesh.admin(STEADY)).await;
         series.extend(mesh.series().await.remove_entry("hearth_tasks"));
+        let tables = open_table_files(&mesh);
+        *series.get_mut("process_open_fds").unwrap() -= tables as f64;
         let sample = RESOURCES.map(|(name, _)| series[name]);
-        println!("{} s: {} messages, {sample:?}", started.elapsed().as_secs(), load.acked());
+        let (seconds, messages) = (started.elapsed().as_secs(), load.acked());
+        println!("{seconds} s: {messages} messages, {tables} table files, {sample:?}");
         samples.push(sample);
         if samples.len().is_multiple_of(ROUNDS_PER_PURGE) {
             run(&mesh, "admin purge --zone global").await;

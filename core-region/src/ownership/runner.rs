@@ -269,7 +269,11 @@ impl Runner {
     /// requests that the holder reclaim the shard and hand it over. A dead owner will not release
     /// the shard, so its neighbour is asked without that wait.
     async fn request_release(shared: &OwnershipOptions, shard: ShardId) -> Infallible {
-        let mut may_request_early = shard.durability == Durability::Region;
+        // Only single-region shards have timed leases.
+        if shard.durability != Durability::Region {
+            return std::future::pending().await;
+        }
+        let mut may_request_early = true;
         loop {
             tokio::select! {
                 () = tokio::time::sleep(2 * shared.limits.lease.claim_wait()) => {}
@@ -297,17 +301,15 @@ impl Runner {
                     continue;
                 }
             }
+            let cores = shared.world.nodes().into_iter().filter(|node| node.role == NodeRole::Core);
+            let mut neighbours =
+                cores.filter(|node| Some(node.region) == previous_region && is_alive(node));
+            let Some(holder) = owner.or_else(|| neighbours.next()) else { continue };
             // The probe also ends when the owner releases the shard, which a request would undo.
             let is_released = |lease: Lease| {
                 lease.released.is_some() && (lease.sealed || previous_region.is_some())
             };
-            if shared.store.lease(shard).await.is_ok_and(is_released) {
-                continue;
-            }
-            let cores = shared.world.nodes().into_iter().filter(|node| node.role == NodeRole::Core);
-            let mut neighbours =
-                cores.filter(|node| Some(node.region) == previous_region && is_alive(node));
-            if let Some(holder) = owner.or_else(|| neighbours.next())
+            if !shared.store.lease(shard).await.is_ok_and(is_released)
                 && !mutants::is_active("release-not-requested")
             {
                 tracing::info!(%holder, "timed lease is still being renewed, requesting a handover from its holder");

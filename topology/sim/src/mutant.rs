@@ -142,6 +142,8 @@ pub enum Mutant {
     PreloadIgnoresGaps,
     /// An owner that cannot commit keeps its shards.
     StalledOwnerStays,
+    /// A core with many shards steps down only for stalled commits.
+    LargeCoreStays,
     /// A region that was cut off acts on its verdicts from that time as soon as it sees a majority.
     ReturningRegionClaims,
 }
@@ -201,6 +203,7 @@ impl Mutant {
             Self::ProvisionalAckReleased => Some("provisional-ack-released"),
             Self::PreloadIgnoresGaps => Some("preload-ignores-gaps"),
             Self::StalledOwnerStays => Some("stalled-owner-stays"),
+            Self::LargeCoreStays => Some("large-core-stays"),
             Self::ReturningRegionClaims => Some("returning-region-claims"),
             _ => None,
         }

@@ -136,6 +136,12 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::SalvageUnflagged => shipped("region-failover").unwrap(),
             Mutant::IsolatedCoreClaims => shipped("shut-out-core").unwrap(),
             Mutant::StalledOwnerStays => shipped("half-alive").unwrap(),
+            Mutant::LargeCoreStays => {
+                let mut world = with_edges(&draw::small_world(), 1);
+                world.zones[0].shards = 32;
+                let file = include_str!("many-takeovers.toml");
+                Scenario::parse(file, &|_| Ok(world.clone())).unwrap()
+            }
             Mutant::ReturningRegionClaims => in_small_world(include_str!("staggered-heal.toml")),
             Mutant::ClockSkewIgnored => shipped("wrong-clock").unwrap(),
             Mutant::FalseGossipAccepted => shipped("liar").unwrap(),

@@ -147,9 +147,11 @@ fn step_downs_and_takeovers(file: &str) -> (usize, u64) {
     let world = |_: &str| Ok(with_edges(&draw::small_world(), 1));
     let outcome = run_seed(&Scenario::parse(file, &world).unwrap(), 1);
     assert_passed(&outcome);
-    let step_downs =
-        outcome.timeline.iter().filter(|it| it.what.contains("stalled, stepping down"));
-    (step_downs.count(), outcome.counts.takeovers)
+    (count_step_downs(&outcome), outcome.counts.takeovers)
+}
+
+fn count_step_downs(outcome: &Outcome) -> usize {
+    outcome.timeline.iter().filter(|it| it.what.contains("stalled, stepping down")).count()
 }
 
 #[test]
@@ -160,6 +162,20 @@ fn a_core_whose_large_writes_hang_hands_its_shard_over_and_back_once() {
 #[test]
 fn no_shard_moves_if_every_core_loses_the_store() {
     assert_eq!(step_downs_and_takeovers(include_str!("store-outage.toml")), (4, 0));
+}
+
+#[test]
+#[ignore = "soak: simulator"]
+fn a_core_does_not_step_down_for_the_load_of_many_takeovers() {
+    let mut world = with_edges(&draw::small_world(), 1);
+    // A few takeovers are no explanation for a slow store.
+    for (shards, step_downs) in [(1, 2), (32, 1)] {
+        world.zones[0].shards = shards;
+        let file = include_str!("many-takeovers.toml");
+        let outcome = run_seed(&Scenario::parse(file, &|_| Ok(world.clone())).unwrap(), 1);
+        assert_passed(&outcome);
+        assert_eq!(count_step_downs(&outcome), step_downs, "{shards} shards");
+    }
 }
 
 #[test]
