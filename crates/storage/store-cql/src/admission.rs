@@ -137,6 +137,9 @@ mod tests {
             lane: Lane { traffic: Traffic::Leases, crosses_regions: true },
             speculation: None,
         });
+        for routing in [&sick, &healthy].repeat(8) {
+            admission.acquire(routing).await.unwrap().finish(true);
+        }
         for _ in 0..32 {
             let permit = admission.acquire(&sick).await.unwrap();
             tokio::time::sleep(Duration::from_secs(2)).await;

@@ -1,8 +1,9 @@
-//! A limit on concurrent requests that shrinks only while most of them time out.
+//! A limit on concurrent requests that starts small, and shrinks only while most of them time out.
 //!
 //! A start or a failure makes the cores claim hundreds of shards at once. Slow servers would time
 //! out all of those Paxos rounds, and then all of their retries, so that no claim would ever
-//! finish. The latency of a success is ignored, because it does not tell overload from distance.
+//! finish. Overload makes latency rise with the number of requests, whereas distance does not. That
+//! tells them apart only at the start, because a later failure can change the distance to a quorum.
 
 use std::time::Duration;
 
@@ -12,12 +13,21 @@ use tokio::time::Instant;
 
 /// The servers' shortest timeout. An earlier failure is no sign of overload.
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// For this long, the window grows only while requests are about as fast as the fastest so far.
+const SLOW_START: Duration = Duration::from_secs(60);
+const SLOW_START_LATENCY_RATIO_MAX: f64 = 1.25;
 
-/// Starts fully open. Each timeout removes a permit, and each success restores one.
+/// Starts at its smallest size. Each timeout removes a permit, and each success restores one.
 pub(super) struct Window {
     permits: Semaphore,
-    removed: Mutex<usize>,
+    state: Mutex<State>,
     removed_max: usize,
+    created: Instant,
+}
+
+struct State {
+    removed: usize,
+    latency_min: Duration,
 }
 
 /// A place in the window. Dropping it, as a cancelled request does, leaves the size unchanged.
@@ -29,10 +39,12 @@ pub(super) struct WindowPermit<'a> {
 
 impl Window {
     pub(super) fn new(size_min: usize, size_max: usize) -> Self {
+        let removed = size_max.saturating_sub(size_min);
         Self {
-            permits: Semaphore::new(size_max),
-            removed: Mutex::new(0),
-            removed_max: size_max.saturating_sub(size_min),
+            permits: Semaphore::new(size_max - removed),
+            state: Mutex::new(State { removed, latency_min: TIMEOUT_MIN / 2 }),
+            removed_max: removed,
+            created: Instant::now(),
         }
     }
 
@@ -54,12 +66,17 @@ impl Window {
 impl WindowPermit<'_> {
     pub(super) fn finish(self, is_success: bool) {
         let Self { window, started, permit } = self;
-        let mut removed = window.removed.lock();
-        if is_success && *removed > 0 {
-            *removed -= 1;
-            window.permits.add_permits(1);
-        } else if !is_success && *removed < window.removed_max && started.elapsed() >= TIMEOUT_MIN {
-            *removed += 1;
+        let (latency, mut state) = (started.elapsed(), window.state.lock());
+        if is_success {
+            state.latency_min = state.latency_min.min(latency);
+            let may_grow = window.created.elapsed() >= SLOW_START
+                || latency <= state.latency_min.mul_f64(SLOW_START_LATENCY_RATIO_MAX);
+            if may_grow && state.removed > 0 {
+                state.removed -= 1;
+                window.permits.add_permits(1);
+            }
+        } else if state.removed < window.removed_max && latency >= TIMEOUT_MIN {
+            state.removed += 1;
             permit.forget();
         }
     }
@@ -93,10 +110,28 @@ mod tests {
         (join_all((0..requests).map(request)).await.into_iter().sum(), peak.get())
     }
 
+    /// Returns a window that earlier requests have opened completely.
+    async fn opened(size_max: usize) -> Window {
+        let window = Window::new(8, size_max);
+        tokio::time::sleep(SLOW_START).await;
+        run(&window, size_max as u64, |in_flight| in_flight).await;
+        window
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_start_opens_the_window_for_distant_servers_but_not_for_slow_ones() {
+        let (distant, slow) = (Window::new(8, 1_024), Window::new(8, 1_024));
+        run(&distant, 64, |_| 380).await;
+        assert_eq!(distant.available(), 8 + 64);
+        let (successes, peak) = run(&slow, 384, |in_flight| in_flight * 50).await;
+        assert_eq!(successes, 384);
+        assert!(peak <= 24, "{peak}");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn no_claim_waits_in_a_failover_between_distant_regions() {
         for latency_ms in [760, 1_500] {
-            let window = Window::new(8, 1_024);
+            let window = opened(1_024).await;
             // These were sent to the lost datacenter.
             run(&window, 384, |_| TIMEOUT_MS).await;
             assert_eq!(run(&window, 384, |_| latency_ms).await, (384, 384));
@@ -107,7 +142,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn requests_succeed_on_overloaded_servers_and_the_window_reopens() {
         let overloaded = |in_flight| in_flight * 100;
-        let (fixed, window) = (Window::new(128, 128), Window::new(8, 128));
+        let (fixed, window) = (Window::new(128, 128), opened(128).await);
         assert_eq!(run(&fixed, 1_024, overloaded).await.0, 0);
         let (successes, _) = run(&window, 1_024, overloaded).await;
         assert!(successes > 1_024 / 4, "{successes}");
@@ -117,7 +152,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn cancellations_and_immediate_errors_do_not_change_the_size() {
-        let window = Window::new(8, 128);
+        let window = opened(128).await;
         run(&window, 28, |_| TIMEOUT_MS).await;
         window.acquire().await.unwrap().finish(false);
         assert_eq!(window.available(), 100);
