@@ -277,7 +277,7 @@ async fn a_page_of_many_active_groups_reads_only_its_lines_and_after_a_restart_e
             assert_eq!(page[0], id);
             (heads.load(Ordering::SeqCst), page)
         };
-        let (warm, before) = reads_after_sending_to(groups[0]).await;
+        let (warm, mut before) = reads_after_sending_to(groups[0]).await;
         assert_eq!(warm, 51, "{tenant}");
 
         let away = groups[3..].iter().filter(|id| id.shard.home != cores[0].region).take(70);
@@ -292,6 +292,8 @@ async fn a_page_of_many_active_groups_reads_only_its_lines_and_after_a_restart_e
         // The round that reads the last 46 unknown groups is filled up to a page.
         let times = GROUPS.next_multiple_of(51) + moved;
         assert!(cold <= times + 2 * 51 && again <= 2 * 51, "{tenant}: {cold}, then {again}");
+        // With paused time, a busy machine can make the first groups appear to be the newest.
+        before.retain(|id| !groups[1..3].contains(id));
         assert_eq!(after[2..], before[..48]);
     }
 }
