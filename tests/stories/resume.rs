@@ -1,5 +1,6 @@
 //! Tests session resumption with a client that keeps switching networks.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use checker::{Checker, Observed};
@@ -93,6 +94,7 @@ impl Phone {
         let Received::Frame(hello) = socket.next().await else { panic!("no hello") };
         let after_ver = json!({self.conversation.as_str(): self.ver});
         let ticket = self.ticket.replace(text(&hello["payload"]["resume"]));
+        let is_resume = ticket.is_some();
         let first = match ticket {
             Some(ticket) => {
                 json!({"id": "r", "type": "resume", "payload": {"ticket": ticket, "after_ver": after_ver}})
@@ -100,22 +102,30 @@ impl Phone {
             None => json!({"id": "r", "type": "sync", "payload": {"after_ver": after_ver}}),
         };
         socket.send(first).await.unwrap();
-        let mut is_caught_up = false;
+        let (mut is_caught_up, mut early) = (false, BTreeMap::new());
         while self.ver < until || !is_caught_up {
             let Received::Frame(frame) = socket.next().await else { panic!("the session ended") };
             assert_ne!(frame["type"], "error", "{frame}");
-            is_caught_up |= frame["type"] == "sync.done";
+            if frame["type"] == "sync.done" {
+                is_caught_up = true;
+                std::mem::take(&mut early).into_iter().for_each(|(ver, it)| self.apply(ver, it));
+            }
             let Some(ver) = frame["payload"]["ver"].as_u64() else { continue };
-            if ver > self.ver + 1 && !is_caught_up {
-                // On an overloaded machine, the edge may stop waiting for the first frame and start
-                // sending live events early. Those events are sent again.
-                continue;
+            if ver <= self.ver + 1 || is_caught_up {
+                self.apply(ver, frame);
+            } else if is_resume {
+                // On an overloaded machine, the edge may stop waiting for the first frame and send
+                // live events early. A `sync` repeats them, but a `resume` does not.
+                assert_eq!(early.insert(ver, frame), None);
             }
-            assert_eq!(ver, self.ver + 1, "a change was lost, duplicated or reordered: {frame}");
-            self.ver = ver;
-            if frame["type"] == "message.new" {
-                self.messages.push(frame);
-            }
+        }
+    }
+
+    fn apply(&mut self, ver: u64, frame: Value) {
+        assert_eq!(ver, self.ver + 1, "a change was lost, duplicated or reordered: {frame}");
+        self.ver = ver;
+        if frame["type"] == "message.new" {
+            self.messages.push(frame);
         }
     }
 }
