@@ -31,7 +31,7 @@ const SETTLE: Duration = Duration::from_secs(10);
 /// Short, so that the store's caches and memtables fill sooner.
 const WRITER_PAUSE: Duration = Duration::from_millis(40);
 /// With the default, the cores' caches of cold history would fill for several hours.
-const LIMITS: &str = "[core]\ncached_mib_per_core = 256\n";
+const LIMITS: &str = "[core]\ncached_mib_per_core = 64\n";
 const ROUNDS_PER_PURGE: usize = 20;
 /// Each resource's metric, and the tolerated ratio of its use at the end of the second half to its
 /// use at the start of that half.

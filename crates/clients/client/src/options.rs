@@ -17,7 +17,7 @@ pub enum Read {
     /// Deliver everything that the edge sends as [`crate::Event`]s.
     Everything,
     /// Skip incoming messages without decoding them, but still process responses to this client's
-    /// own frames. Intended for bulk senders.
+    /// own frames. Missed events are not requested. Intended for bulk senders.
     Acks,
 }
 

@@ -395,6 +395,20 @@ async fn an_ack_only_client_skips_messages_and_stops_when_closed() {
 }
 
 #[tokio::test]
+async fn an_ack_only_client_requests_no_history_after_a_reconnect() {
+    let mut edge = Edge::start().await;
+    let (client, mut events) = Client::connect(Options { read: Read::Acks, ..options(&[&edge]) });
+    let mut conn = edge.accept().await;
+    conn.edit(1, 3).await;
+    event(&mut events, |it| matches!(it, Event::Edited { .. }).then_some(())).await;
+    drop(conn);
+    let mut conn = edge.accept().await;
+    let _sending = tokio::spawn(async move { client.send(conversation(), "x").await });
+    // It would skip the messages in the response, and then request them again.
+    assert_eq!(conn.recv_frame().await["type"], "message.send");
+}
+
+#[tokio::test]
 async fn garbage_from_an_edge_is_skipped() {
     let mut edge = Edge::start().await;
     let (_client, mut events) = connect(&[&edge]);

@@ -112,6 +112,11 @@ impl Service {
 
     /// Returns the sync cursors of at most `limit` conversations, and marks them as requested.
     fn take_cursors(&mut self, limit: usize) -> BTreeMap<ConversationId, SyncAfter> {
+        // Such a client skips the messages in the response, so it would never catch up.
+        if self.options.read == Read::Acks {
+            self.pending_syncs.clear();
+            self.pending_changes.clear();
+        }
         let mut after = BTreeMap::new();
         while after.len() < limit {
             let Some(conversation) = self.pending_syncs.pop_first() else { break };
