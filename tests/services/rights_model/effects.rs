@@ -69,6 +69,7 @@ fn create(kind: Kind, creator: User, others: &[User]) -> Room {
 fn apply_in(state: &mut State, operation: &Operation, index: usize, action: RoomAction) {
     let actor = operation.actor;
     let active = active_users(state);
+    let is_bot_deleted = state.accounts[BOT].status == Status::Deleted;
     let room = &mut state.rooms[index];
     match action {
         RoomAction::Send(_) | RoomAction::Publish => room.send(actor, operation.text(), false),
@@ -117,8 +118,13 @@ fn apply_in(state: &mut State, operation: &Operation, index: usize, action: Room
             room.settings.retain(|it| it.key() != setting.key());
             room.settings.extend(is_on.then_some(setting));
             room.log.push(Event::Configured(setting, is_on));
-            // A freeze postpones the succession of a suspended owner.
-            if (setting, is_on) == (Setting::Frozen, false)
+            // A freeze postpones the departure of a deleted bot and the succession of a suspended
+            // owner.
+            let ends_freeze = (setting, is_on) == (Setting::Frozen, false);
+            if ends_freeze && is_bot_deleted && room.kind != Kind::Direct {
+                room.remove(BOT, &active);
+            }
+            if ends_freeze
                 && let Some(owner) = room.owners().into_iter().find(|it| !active.contains(it))
                 && let Some(heir) = room.heir(owner, &active)
             {
