@@ -40,6 +40,8 @@ impl Replica<'_> {
                 if !is_next {
                     self.state.epoch.has_gap = true;
                     self.state.start_ver = self.state.start_ver.max(at.ver.saturating_sub(1));
+                    // The skipped changes may include deletions.
+                    self.state.unpruned_seq = Some(0);
                 }
             }
             self.apply(at, event).await?;

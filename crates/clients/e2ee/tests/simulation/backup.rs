@@ -369,3 +369,20 @@ fn nothing_is_sent_to_a_member_or_device_whose_removal_the_server_has_only_ackno
     ann.send(&id, "welcome back");
     assert_eq!(bob.read(&id), ["not for the laptop", "welcome back"]);
 }
+
+#[test]
+fn a_deletion_that_a_removed_member_has_skipped_takes_effect_when_they_return() {
+    let (world, id, [mut ann, mut bob]) = World::with(Group, ["ann", "bob"]);
+    ann.send(&id, "regretted");
+    bob.listen(&id).unwrap();
+    let page = world.server().at(&id).history(0, 1);
+    world.server().at(&id).delete(1);
+    ann.send(&id, "later");
+    let frames = bob.poll(&id);
+    world.server().at(&id).remove("bob");
+    bob.receive(&id, std::slice::from_ref(frames.as_array().unwrap().last().unwrap())).unwrap();
+    world.server().at(&id).add("bob");
+    bob.idle();
+    // Otherwise his other devices would remove it from the backup, and this one upload it again.
+    assert_ne!(bob.open(&id, &page).unwrap()[0].opened.body, "regretted");
+}
