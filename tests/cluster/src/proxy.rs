@@ -36,8 +36,7 @@ pub struct Counts {
     pub partitions: usize,
 }
 
-/// A handle to a proxy, which runs until the process exits.
-#[derive(Clone)]
+/// A proxy, which accepts connections until it is dropped.
 pub struct Proxy(Arc<Shared>);
 
 struct Shared {
@@ -53,6 +52,7 @@ struct State {
     counts: BTreeMap<String, Counts>,
     warnings: usize,
     is_holding: bool,
+    is_dropped: bool,
 }
 
 /// The texts of a connection's outstanding `PREPARE` requests, by stream.
@@ -68,6 +68,9 @@ impl Proxy {
         let proxy = Self(Arc::clone(&shared));
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
+                if shared.state.lock().is_dropped {
+                    break;
+                }
                 let shared = Arc::clone(&shared);
                 thread::spawn(move || shared.serve(&client));
             }
@@ -103,6 +106,15 @@ impl Proxy {
     pub fn hold(&self, is_holding: bool) {
         self.0.state.lock().is_holding = is_holding;
         self.0.released.notify_all();
+    }
+}
+
+/// Frees the port, because the next test's server gets the same address.
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.0.state.lock().is_dropped = true;
+        // Wakes the thread that accepts connections.
+        _ = TcpStream::connect((self.0.server.ip(), PORT));
     }
 }
 
