@@ -3,7 +3,7 @@
 //! The shared checker covers acks, ordering, gaps and epochs. This module also checks that no user
 //! received a message without permission, that the logs are complete, stored at quorum and
 //! projected ([`durable`]), that no data is stored outside its zone, that service continued
-//! ([`liveness`]), that no task panicked, and that the number of tasks stayed bounded.
+//! (`liveness`), that no task panicked, and that the number of tasks stayed bounded.
 
 mod agreements;
 mod amendments;
