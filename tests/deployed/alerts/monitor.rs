@@ -112,14 +112,15 @@ impl Monitor {
         response["data"]["result"].as_array().cloned().unwrap_or_default()
     }
 
-    /// Polls until `is_done`. On timeout, panics with the alerts that are pending or firing.
+    /// Polls until `is_done`. On timeout, panics with the active alerts and the outcomes of sends.
     async fn poll(&self, description: &str, is_done: impl AsyncFn() -> bool) {
         let started = Instant::now();
         while !is_done().await {
             assert!(
                 started.elapsed() < 2 * HANG_TIMEOUT,
-                "timed out waiting for {description}; active alerts: {:#?}",
-                self.alerts("ALERTS").await
+                "timed out waiting for {description}; active alerts: {:#?}; sends: {}",
+                self.alerts("ALERTS").await,
+                json!(self.query("sum by (region, outcome) (hearth_sends_total > 0)").await)
             );
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
