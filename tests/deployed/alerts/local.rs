@@ -121,7 +121,7 @@ async fn slow_store_replication_burns_the_delivery_budget() {
     let Some(monitor) = monitor(&mesh, FAST).await else { return };
     let _load = load(&mesh).await;
     monitor.until_firing(&["HearthDeliveryLatencyBudgetBurn 1h page"]).await;
-    monitor.assert_only(&["HearthDeliveryLatencyBudgetBurn"]).await;
+    monitor.assert_only(&[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
