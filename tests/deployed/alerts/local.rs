@@ -38,7 +38,9 @@ async fn a_default_local_mesh_fills_the_dashboards_and_is_silent_until_it_fails(
     monitor.until("sum(hearth_sends_total{outcome='acked'}) > 250").await;
     monitor.assert_silent().await;
     let acked = load.finish().await.acks.len();
-    monitor.until(&format!("sum(hearth_sends_total{{outcome='acked'}}) == {acked}")).await;
+    // A message that the edge had to send to its home again counts as a duplicate.
+    let committed = "sum(hearth_sends_total{outcome=~'acked|duplicate'})";
+    monitor.until(&format!("{committed} == {acked}")).await;
 
     mesh.run_ok(&["region", "kill", "ap-south"]);
     monitor
