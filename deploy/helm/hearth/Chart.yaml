@@ -2,6 +2,6 @@ apiVersion: v2
 name: hearth
 description: One region of a Hearth chat mesh. Install it once for each region.
 type: application
-version: 0.3.0
-appVersion: 0.3.0
+version: 0.4.0-dev
+appVersion: 0.4.0-dev
 keywords: [chat, messaging, cassandra, scylladb]
