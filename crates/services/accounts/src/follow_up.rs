@@ -94,7 +94,7 @@ impl Accounts<'_> {
     }
 
     /// Calls another service, unless it is disabled.
-    pub(crate) async fn notify(&self, head: CallHead, body: String) -> Result<(), Refusal> {
+    async fn notify(&self, head: CallHead, body: String) -> Result<(), Refusal> {
         let name = head.service.clone();
         match self.context.call(head, service::body(body)).await.map(drop) {
             Err(refusal) if refusal.code == ErrorCode::NotFound => {

@@ -30,8 +30,6 @@ pub(crate) struct Login {
     pub(crate) refreshed_ms: u64,
     key: String,
     generation: u64,
-    /// The time and the generation of the last replacement. Only release 0.2.0 reads it.
-    replaced: Vec<(u64, u64)>,
 }
 
 pub(crate) struct RefreshToken {
@@ -63,7 +61,6 @@ impl Login {
             refreshed_ms: started_ms,
             key: service::random_hex(),
             generation: 0,
-            replaced: Vec::new(),
         }
     }
 
@@ -98,7 +95,6 @@ impl Login {
             return false;
         }
         self.generation = successor;
-        self.replaced = vec![(now_ms, token.generation)];
         self.refreshed_ms = now_ms;
         true
     }

@@ -8,16 +8,14 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use service::jobs::{self, Job, Next};
-use service::staff::{self, Staff};
+use service::staff::Staff;
 use service::{ServiceContext, Table};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use tokio::sync::Notify;
 use wire::command::Refusal;
 use wire::revocation::{AccountScope, TokenRevocation};
-use wire::service::CallHead;
 use wire::{Subject, UserId, ZoneId};
 
 use crate::account::Account;
@@ -136,14 +134,7 @@ impl Accounts<'_> {
         staff: &Staff,
     ) -> Result<TokenRevocation, Refusal> {
         let (roles, changed_ms) = (staff.roles_of(user), staff.changed_ms);
-        let lacks_role = !staff::is_admin(&roles);
         let revocation = self.revoke(user, AccountScope::Roles(roles), None, changed_ms).await?;
-        if lacks_role {
-            // Release 0.2.0 learns of a demotion only from the state that this call stores.
-            let report = json!({user.as_str(): {"issued_ms": changed_ms, "lacks_role": true}});
-            let head = CallHead::new("hooks", "note_roles", self.tenant.clone());
-            self.notify(head, report.to_string()).await?;
-        }
         self.mark_published(user, changed_ms).await?;
         Ok(revocation)
     }

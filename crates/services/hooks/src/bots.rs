@@ -133,8 +133,7 @@ pub(crate) async fn find(context: &ServiceContext, call: Call) -> Result<Reply, 
 
 /// Makes the admin in the path responsible for a bot whose tokens an edge has just revoked.
 pub(crate) async fn hand_over(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
-    // An edge of release 0.2.0 names no caller.
-    let grant = call.grant().unwrap_or_else(|_| Grant::new(unix_ms(), None));
+    let grant = call.grant()?;
     let (tenant, id) = (call.head.tenant.clone(), call.path(0)?.to_owned());
     let admin = UserId::new(call.path(1)?).map_err(service::bad_request)?;
     let table = bot_table(context, &tenant);

@@ -208,8 +208,8 @@ impl Sweeps {
 
 #[boxed_async]
 impl Consumer for Indexer {
-    /// A purge waits for every cursor without this prefix, so after a rollback to 0.2.0, which does
-    /// not advance this one, it would never finish.
+    /// The cursor is stored under this name. Its prefix exempts it from the wait of a purge, after
+    /// which it receives rebuilt frames.
     fn name(&self) -> &'static str {
         "push-retention"
     }

@@ -2,7 +2,6 @@
 //! tenant-wide subscriptions.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use service::{Call, Reply};
 use tasks::clock::unix_ms;
@@ -11,7 +10,6 @@ use wire::{Subject, TenantId, UserId};
 
 use super::Outgoing;
 use super::subscriptions::{COPY_TTL, State, Subscription};
-use crate::accounts::Standing;
 use crate::admins::{self, Presented};
 use crate::takeovers;
 
@@ -31,9 +29,7 @@ impl Outgoing {
                 continue;
             }
             let newest = Box::pin(admins::present(context, tenant, user, *token)).await?;
-            if newest.lacks_role {
-                Box::pin(self.store_demotion(tenant, newest.issued_ms, &copies)).await?;
-            } else if !token.lacks_role && !copies.is_empty() {
+            if !newest.lacks_role && !token.lacks_role && !copies.is_empty() {
                 Box::pin(self.renew(tenant, user, newest.issued_ms, &copies)).await?;
             }
         }
@@ -44,21 +40,6 @@ impl Outgoing {
             }
         }
         Ok(Reply::empty())
-    }
-
-    /// Release 0.2.0 does not derive a demotion, and would deliver the events that were held back.
-    async fn store_demotion(
-        &self,
-        tenant: &TenantId,
-        issued_ms: u64,
-        copies: &[&Subscription],
-    ) -> Result<(), Refusal> {
-        for copy in copies.iter().filter(|it| it.state == State::Active) {
-            if self.standing(tenant, copy, Duration::ZERO).await? == Standing::Demoted {
-                self.demote(tenant, &copy.id, issued_ms).await?;
-            }
-        }
-        Ok(())
     }
 
     /// Marks a subscription as demoted, unless its owner has presented the role in a newer token.

@@ -89,7 +89,7 @@ pub(super) enum State {
     Revoked,
     /// Its creator needed the `tenant_admin` role, and has lost it. Events are held back until they
     /// regain it, or until a `resume`.
-    // Derived like `Failing`, and also stored for release 0.2.0.
+    // Derived like `Failing`. Releases up to 0.3.0 stored it.
     Demoted,
     /// An attempt has failed, and events are waiting for a retry.
     // Derived when subscriptions are listed, and never stored.
