@@ -159,9 +159,11 @@ pub(crate) fn user_ids(list: &[String]) -> Result<Vec<UserId>, Refused> {
     list.iter().map(|user| user_id(user)).collect()
 }
 
-/// Parses the query parameter `name` as a comma-separated list of user IDs.
+/// Parses the query parameter `name` as a comma-separated list of user IDs. A tab, which no ID
+/// contains, stands for a comma within an ID.
 pub(crate) fn user_list(name: &str, list: &str) -> Result<Vec<UserId>, Refused> {
-    let users = list.split(',').map(user_id).collect::<Result<Vec<_>, _>>()?;
+    let users = list.split(',').map(|id| user_id(&id.replace('\t', ",")));
+    let users = users.collect::<Result<Vec<_>, _>>()?;
     let max = wire::limits::USERS_PER_REQUEST;
     if users.len() > max {
         return Err(Refused::new(ErrorCode::TooLarge, format!("{name}: more than {max} users")));

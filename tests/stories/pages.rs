@@ -25,6 +25,7 @@ async fn pages_and_requests_mean_what_they_say() {
         a_page_shows_exactly_the_state_of_its_ver,
         an_edit_keeps_the_fields_that_it_omits,
         a_repeated_field_is_rejected,
+        a_list_of_users_can_name_an_id_with_a_comma,
     );
 }
 
@@ -230,5 +231,15 @@ async fn a_page_that_its_reactions_make_too_large_is_cut_and_continues() {
             seqs.sort_unstable();
             assert_eq!((seqs, pages), ((1..=MESSAGES).collect(), 2), "{path} {bound}");
         }
+    }
+}
+
+async fn a_list_of_users_can_name_an_id_with_a_comma(mesh: &Mesh) {
+    let ann = sign_in(mesh, 0, "ann4");
+    for (route, field) in [("users", "users"), ("presence", "presence")] {
+        let found = ann.get(&format!("/v1/{route}?ids=CN%3Dbob%09OU%3Dsales,ann4")).await;
+        let ids: Vec<_> =
+            found[field].as_array().unwrap().iter().map(|it| &it["user_id"]).collect();
+        assert_eq!(ids, ["CN=bob,OU=sales", "ann4"], "{route}");
     }
 }

@@ -17,6 +17,8 @@ import { sleep, withTimeout } from "./waiting.ts";
 
 /** Timeout for one attempt. Longer than an edge waits for a shard takeover. */
 const ATTEMPT_MS = 20_000;
+/** The time left to an attempt once another edge is preferred. Its own may have gone silent. */
+const REPLACED_MS = 1_000;
 const WITHOUT_TOKEN = ["/v1/config", "/v1/dev/token"];
 
 interface Input {
@@ -38,6 +40,8 @@ export class Http {
   readonly patch: Call<"patch"> = this.#call("patch");
   readonly delete: Call<"delete"> = this.#call("delete");
   readonly #settings: Settings<HttpOptions>;
+  /** The edge of each attempt in progress. */
+  readonly #attempts = new Map<AbortController, string>();
   #edges: string[];
   #headers: Record<string, string> | undefined;
 
@@ -46,9 +50,17 @@ export class Http {
     this.#edges = this.#settings.edges;
   }
 
-  /** Tries these edges first. The edge of the user's session can respond from its own region. */
+  /**
+   * Tries these edges first. The edge of the user's session can respond from its own region.
+   * Requests that wait at the edge that was first until now are repeated at the new one.
+   */
   prefer(...edges: string[]): void {
+    const [replaced] = this.#edges;
     this.#edges = [...new Set([...edges, ...this.#edges])].slice(0, EDGES_MAX);
+    if (replaced === this.#edges[0]) return;
+    for (const [stop, edge] of this.#attempts) {
+      if (edge === replaced) void sleep(REPLACED_MS, stop.signal).then(() => stop.abort());
+    }
   }
 
   /** Returns a client with which an application's backend (`app:`) acts as this user. */
@@ -86,9 +98,11 @@ export class Http {
     for (;;) {
       let delayMs = rotation.nextBackoff(random());
       for (const edge of rotation.round(this.#edges)) {
+        const stop = new AbortController();
+        this.#attempts.set(stop, edge);
         try {
           const timeoutMs = Math.min(ATTEMPT_MS + pollMs, deadline - now());
-          return await withTimeout(timeoutMs, input.signal, async (signal) => {
+          return await withTimeout(timeoutMs, input.signal, async () => {
             const token = await this.#token(route, lastError);
             const attempt = {
               url: edge + target,
@@ -96,7 +110,7 @@ export class Http {
               token,
               headers: this.#headers,
               body,
-              signal,
+              signal: stop.signal,
             };
             return request(this.#settings.fetch, attempt);
           });
@@ -111,7 +125,10 @@ export class Http {
           // Rate limits apply to the user. Trying another region would only circumvent the limit.
           if (error.code === "rate_limited") break;
           if (error.code === "unreachable") this.prefer(...this.#edges.filter((it) => it !== edge));
-          rotation.avoid(edge, error.alternatives);
+          rotation.avoid(edge, stop.signal.aborted ? this.#edges.slice(0, 1) : error.alternatives);
+        } finally {
+          this.#attempts.delete(stop);
+          stop.abort();
         }
       }
       if (now() + delayMs >= deadline) throw lastError;
@@ -138,6 +155,11 @@ function isFinal(error: HearthError, previous: HearthError | undefined): boolean
 function withKey(body: unknown, { randomBytes }: HttpOptions): unknown {
   const group = body as { client_group_id?: string | null };
   return { ...group, client_group_id: group.client_group_id ?? newMessageId(randomBytes) };
+}
+
+/** Returns the value of an `ids` or `watch` parameter, in which a tab stands for a comma. */
+export function idList(users: readonly string[]): string {
+  return users.map((user) => user.replaceAll(",", "\t")).join();
 }
 
 function targetOf(route: string, { path = {}, query = {} }: Input): string {

@@ -16,7 +16,7 @@ export type { Ack, Operation, OutboxEntry, Wait } from "./core/outbox.ts";
 export type { Position } from "./core/position.ts";
 export { type Failure, HearthError } from "./error.ts";
 export type { ClientEvent, EventOf, Events, State } from "./events.ts";
-export { Http } from "./http.ts";
+export { Http, idList } from "./http.ts";
 export type { Bounds, HttpOptions, Options, TokenSource, Transport } from "./options.ts";
 export { newMessageId, type SendOptions, type Sent } from "./sends.ts";
 export type { Link } from "./session/link.ts";

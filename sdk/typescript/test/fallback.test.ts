@@ -1,6 +1,7 @@
 /** Tests the requests that the HTTP fallback makes for the client's frames. */
 
 import { expect, test } from "vitest";
+import { Watches } from "../src/fallback/watches.ts";
 import { HttpLink } from "../src/fallback.ts";
 import { withDefaults } from "../src/options.ts";
 
@@ -24,4 +25,12 @@ test("messages, edits and receipts name the client's device", async () => {
   await expect.poll(() => devices.length).toBe(3);
   link.close();
   expect(devices).toEqual(["phone", "phone", "phone"]);
+});
+
+test("a user with a comma in their id is watched, in the stream and beyond it", () => {
+  const watches = new Watches();
+  const users = Array.from({ length: 201 }, (_, n) => `a,${n}`);
+  watches.change(users, true);
+  expect(watches.lists()[0]).toMatch(/^a\t0,a\t1,/);
+  expect(watches.unreported(users)).toEqual(["a\t200"]);
 });

@@ -95,3 +95,25 @@ test("a backend acts as a user only through the client that `as` returns", async
   await http.get("/v1/inbox");
   expect(users).toEqual(["zo%C3%AB%201%25", null]);
 });
+
+test("a request to a silent edge follows the session to another", async () => {
+  const requests: string[] = [];
+  const http = new Http({
+    edges: ["http://a", "http://b"],
+    fetch: (url, init) =>
+      new Promise((resolve, reject) => {
+        requests.push(new URL(String(url)).host);
+        if (String(url).startsWith("http://c")) resolve(Response.json(1));
+        init?.signal?.addEventListener("abort", () => reject(new Error("aborted")));
+      }),
+  });
+  const response = http.get("/v1/inbox");
+  await vi.advanceTimersByTimeAsync(2_000);
+  http.prefer("http://a", "http://c");
+  await vi.advanceTimersByTimeAsync(2_000);
+  expect(requests).toEqual(["a"]);
+  http.prefer("http://c");
+  await vi.advanceTimersByTimeAsync(2_000);
+  expect(requests).toEqual(["a", "c"]);
+  expect(await response).toBe(1);
+});

@@ -66,13 +66,13 @@ impl Client {
         if let Some(nearest) = &nearest {
             options.endpoints = nearest.clone();
         }
-        let http = Http::new(&options);
+        let (state_tx, state) = watch::channel(State::Connecting);
+        let http = Http::new(&options).following(state.clone());
         // This channel never fills up, because every message in it holds an outbox permit.
         let (drafts, drafts_rx) = mpsc::channel(options.outbox_messages.max(1));
         // The senders of encrypted messages wait while this one is full.
         let (flights, flights_rx) = mpsc::channel(1);
         let follows = Arc::new(Follows::default());
-        let (state_tx, state) = watch::channel(State::Connecting);
         let cancel = CancellationToken::new();
         let done = CancellationToken::new();
         let permits = Arc::new(Semaphore::new(options.outbox_messages.max(1)));

@@ -29,6 +29,7 @@ use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use wire::client::event::MessagePayload;
 use wire::client::http::{
@@ -38,6 +39,7 @@ use wire::client::http::{Problem, StreamTokenRequest, StreamTokenResponse};
 use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
+use crate::service::State;
 use crate::{Ack, Endpoints, Tokens, Trust};
 pub(crate) use encryption::{Encryption, NO_KEYS, conceal, conceal_message};
 pub use hooks::{Bot, DeliveryError, Hook, Subscription, SubscriptionTest};
@@ -50,6 +52,8 @@ pub(crate) use transport::{CallResult, Transport};
 
 /// Timeout of one attempt at one edge. Longer than an edge waits for a shard takeover.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time left to an attempt once the session has left its edge, which may have gone silent.
+const REPLACED_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An error from an HTTP request.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -91,6 +95,8 @@ pub struct Http {
     encryption: Option<Arc<dyn Encryption>>,
     /// Whether `rate_limited` is final.
     fails_if_limited: bool,
+    /// The state of the session whose edge the requests follow.
+    session: Option<watch::Receiver<State>>,
 }
 
 impl std::fmt::Debug for Http {
@@ -128,13 +134,19 @@ impl Http {
             backoff_max,
             encryption: None,
             fails_if_limited: false,
+            session: None,
         }
+    }
+
+    /// Returns a client whose waiting requests follow this session to another edge.
+    pub(crate) fn following(self, session: watch::Receiver<State>) -> Self {
+        Self { session: Some(session), ..self }
     }
 
     /// Returns a copy that uses different edges, for example to query a specific region.
     #[must_use]
     pub fn at(&self, endpoints: Arc<dyn Endpoints>) -> Self {
-        Self { endpoints, ..self.clone() }
+        Self { endpoints, session: None, ..self.clone() }
     }
 
     /// Returns a copy whose requests act as `user`. It shares this client's connections. The
@@ -355,7 +367,13 @@ impl Http {
                     if remaining.is_zero() {
                         return Err(HttpError::TimedOut { timeout: self.timeout, last });
                     }
-                    let attempt = self.attempt(&url, &method, path, body.clone());
+                    let attempt = async {
+                        tokio::select! {
+                            biased;
+                            outcome = self.attempt(&url, &method, path, body.clone()) => outcome,
+                            Some(outcome) = self.replaced(&url) => outcome,
+                        }
+                    };
                     match timeout(ATTEMPT_TIMEOUT.min(remaining), attempt).await {
                         Ok(Outcome::Done(bytes)) => return Ok((url, bytes)),
                         Ok(Outcome::Final(error)) => return Err(error),
@@ -380,6 +398,24 @@ impl Http {
                 sleep(pause).await;
             }
         })
+    }
+
+    /// Completes soon after a session has started at an edge other than `url`. Returns `None` if
+    /// there is no session to follow.
+    async fn replaced(&self, url: &str) -> Option<Outcome> {
+        let mut session = self.session.clone()?;
+        session.mark_unchanged();
+        let edge = loop {
+            session.changed().await.ok()?;
+            if let State::Connected { edge, .. } = &*session.borrow()
+                && edge != url
+            {
+                break edge.clone();
+            }
+        };
+        sleep(REPLACED_TIMEOUT).await;
+        let reason = "no response, and the session has moved".to_owned();
+        Some(Outcome::Elsewhere { reason, alternatives: vec![edge], retry_after: None })
     }
 
     async fn attempt(

@@ -1,7 +1,14 @@
 // Profiles and names. Views request names one by one, and profiles are fetched in
 // batches.
 
-import type { ClientEvent, MePayload, PatchMe, PresenceChoice, UserPayload } from "@hearth/client";
+import {
+  type ClientEvent,
+  idList,
+  type MePayload,
+  type PatchMe,
+  type PresenceChoice,
+  type UserPayload,
+} from "@hearth/client";
 import { computed, effect, type Signal, signal } from "@preact/signals";
 import { account, cache, http, me, online, scoped, tabs } from "../connection/session.ts";
 import { hasFeature } from "../identity/config.ts";
@@ -257,13 +264,8 @@ function recheck(user: string): void {
 
 async function fetchQueued(): Promise<void> {
   while (fetchQueue.length > 0) {
-    const users = fetchQueue.splice(0, BATCH);
-    // The comma-separated list cannot contain an id with a comma.
-    const ids = users.filter((user) => !user.includes(",")).join();
-    if (ids) cacheProfiles((await http.get("/v1/users", { query: { ids } })).users);
-    for (const user of users.filter((user) => user.includes(","))) {
-      cacheProfiles([await http.get("/v1/users/{user}", { path: { user } })]);
-    }
+    const ids = idList(fetchQueue.splice(0, BATCH));
+    cacheProfiles((await http.get("/v1/users", { query: { ids } })).users);
   }
 }
 

@@ -3,6 +3,7 @@
  * change, and the others are looked up with each heartbeat. No I/O.
  */
 
+import { idList } from "../http.ts";
 import type { PresencePayload } from "../types.gen.ts";
 
 const LIST_USERS_MAX = 200;
@@ -15,8 +16,7 @@ export class Watches {
 
   /** Adds or removes users. Returns the known states of the added ones. */
   change(users: string[], isWatched: boolean): PresencePayload[] {
-    // The API separates ids with commas, and has no way to escape one.
-    for (const user of users.filter((user) => !user.includes(","))) {
+    for (const user of users) {
       if (isWatched) this.#users.add(user);
       else for (const all of [this.#users, this.#reported]) all.delete(user);
     }
@@ -32,23 +32,28 @@ export class Watches {
 
   /** Splits users into query values. By default, the first value is that of the stream. */
   lists(users: Iterable<string> = this.#users): string[] {
-    const lists: string[][] = [];
-    let bytes = Infinity;
-    for (const user of users) {
-      const size = encodeURIComponent(`${user},`).length;
-      if (bytes + size > LIST_BYTES_MAX || lists.at(-1)?.length === LIST_USERS_MAX) {
-        lists.push([]);
-        bytes = 0;
-      }
-      lists.at(-1)?.push(user);
-      bytes += size;
-    }
-    return lists.map((list) => list.join());
+    return split(users).map(idList);
   }
 
   /** Returns the query values for those of `users` that need a first lookup. */
   unreported(users: string[]): string[] {
-    const unstreamed = new Set(this.lists().slice(1).join().split(","));
+    const unstreamed = new Set(split(this.#users).slice(1).flat());
     return this.lists(users.filter((user) => unstreamed.has(user) && !this.#reported.has(user)));
   }
+}
+
+/** Splits users into lists that each fit into a URL. */
+function split(users: Iterable<string>): string[][] {
+  const lists: string[][] = [];
+  let bytes = Infinity;
+  for (const user of users) {
+    const size = encodeURIComponent(`${user},`).length;
+    if (bytes + size > LIST_BYTES_MAX || lists.at(-1)?.length === LIST_USERS_MAX) {
+      lists.push([]);
+      bytes = 0;
+    }
+    lists.at(-1)?.push(user);
+    bytes += size;
+  }
+  return lists;
 }

@@ -150,7 +150,8 @@ impl Http {
 /// Splits user ids into values of the `ids` parameter that each fit into a URL.
 fn id_lists(users: &[String]) -> Vec<String> {
     let mut lists: Vec<String> = Vec::new();
-    for id in users.iter().map(|user| encode(user)) {
+    // A tab stands for a comma within an id.
+    for id in users.iter().map(|user| encode(&user.replace(',', "\t"))) {
         match lists.last_mut() {
             Some(list) if list.len() + id.len() < ID_LIST_BYTES_MAX => {
                 list.push(',');
@@ -175,5 +176,10 @@ mod tests {
             assert_eq!(lists.join(","), users.join(","));
         }
         assert!(id_lists(&[]).is_empty());
+    }
+
+    #[test]
+    fn a_comma_in_an_id_does_not_separate_it() {
+        assert_eq!(id_lists(&["a,b".into(), "c".into()]), ["a%09b,c"]);
     }
 }

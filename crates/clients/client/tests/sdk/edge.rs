@@ -32,7 +32,7 @@ impl Edge {
         Self { listener, url, token: "token".to_owned() }
     }
 
-    async fn stream(&mut self) -> net::Stream {
+    pub async fn stream(&mut self) -> net::Stream {
         tokio::time::timeout(TIMEOUT, self.listener.accept())
             .await
             .expect("a client connects")

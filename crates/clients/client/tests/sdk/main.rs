@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+mod bot;
 mod edge;
 mod position;
 mod renewal;
@@ -463,6 +464,23 @@ async fn http_fails_over_to_the_next_edge_and_paginates_history() {
     assert!(good.respond("200 OK", &page(2, false)).await.contains("after=1"));
     let seqs: Vec<_> = reading.await.unwrap().unwrap().iter().map(|message| message.seq).collect();
     assert_eq!(seqs, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_request_to_a_silent_edge_follows_the_session() {
+    let (mut silent, mut good) = (Edge::start().await, Edge::start().await);
+    let (client, _events) = connect(&[&silent]);
+    let mut first = silent.accept().await;
+    client.ready().await.unwrap();
+    let http = client.http().clone();
+    let reading = tokio::spawn(async move { http.inbox().await });
+    let _unanswered = silent.stream().await;
+    let payload =
+        json!({"reconnect_after_ms": 0, "alternatives": [&good.url], "reason": "draining"});
+    first.send_frame(json!({"type": "goaway", "payload": payload})).await;
+    let _second = good.accept().await;
+    good.respond("200 OK", &json!({"conversations": []})).await;
+    assert!(reading.await.unwrap().unwrap().is_empty());
 }
 
 #[tokio::test]
