@@ -2,7 +2,9 @@
 //! address is an IPv4 address or an IPv6 /64, the usual allocation for one customer.
 //!
 //! A connection stops counting as unauthenticated once it presents a valid token, because thousands
-//! of users may reconnect at once from behind one address.
+//! of users may reconnect at once from behind one address. Those users also measure their distance
+//! to every edge without a token, so measurements have a separate allowance of the same size as
+//! the address's connections.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -31,6 +33,7 @@ pub(crate) struct AddressLimiter {
     limit_loopback: bool,
     connections: KeyedSemaphore<IpAddr>,
     unauthenticated: KeyedSemaphore<IpAddr>,
+    measurements: KeyedSemaphore<IpAddr>,
     /// The permits of closed unauthenticated connections, with their expiry times.
     disconnected: Mutex<Vec<(Instant, Permit<IpAddr>)>>,
     responses: DirectLimiter,
@@ -43,6 +46,7 @@ pub(crate) type AddressPermit = Option<Permit<IpAddr>>;
 /// minute.
 pub(crate) struct Unauthenticated {
     addresses: Arc<AddressLimiter>,
+    address: IpAddr,
     until: Instant,
     permit: AddressPermit,
 }
@@ -71,6 +75,7 @@ impl AddressLimiter {
             limit_loopback: limits.limit_loopback,
             connections: KeyedSemaphore::default(),
             unauthenticated: KeyedSemaphore::default(),
+            measurements: KeyedSemaphore::default(),
             disconnected: Mutex::default(),
             responses: per_second(RESPONSES_PER_SECOND),
         })
@@ -87,7 +92,8 @@ impl AddressLimiter {
         address: IpAddr,
     ) -> Result<Unauthenticated, LimitExceeded> {
         let permit = self.acquire(&self.unauthenticated, address, self.unauthenticated_max)?;
-        Ok(Unauthenticated { addresses: self.clone(), until: Instant::now() + MINUTE, permit })
+        let until = Instant::now() + MINUTE;
+        Ok(Unauthenticated { addresses: self.clone(), address, until, permit })
     }
 
     /// Returns whether a rejected connection may get an error response, which costs more than
@@ -120,6 +126,16 @@ impl AddressLimiter {
 }
 
 impl Unauthenticated {
+    /// Counts the connection as a measurement instead, unless the address has too many of those.
+    pub(crate) fn mark_measuring(&mut self) {
+        let limiter = &self.addresses;
+        if let Ok(permit) =
+            limiter.acquire(&limiter.measurements, self.address, limiter.connections_max)
+        {
+            self.permit = permit;
+        }
+    }
+
     /// Releases the permit immediately.
     pub(crate) fn mark_authenticated(mut self) {
         self.permit = None;

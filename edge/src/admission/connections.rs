@@ -258,6 +258,13 @@ impl Connection {
         }
     }
 
+    /// Records a request with which a client measures its distance to the edge.
+    pub(crate) fn mark_measuring(&self) {
+        if let Some(unauthenticated) = &mut *self.unauthenticated.lock() {
+            unauthenticated.mark_measuring();
+        }
+    }
+
     /// Attaches the per-address permit, which is released on authentication.
     pub(crate) fn set_unauthenticated(&self, unauthenticated: Option<Unauthenticated>) {
         *self.unauthenticated.lock() = unauthenticated;

@@ -17,6 +17,7 @@ use wire::client::http::{
 };
 use wire::{ErrorCode, TenantId, service};
 
+use crate::admission::connections::Connection;
 use crate::extract::authenticate::FromLoopback;
 use crate::extract::{Json, NoParams, Parameters, user_id};
 use crate::problem::Refused;
@@ -51,10 +52,12 @@ const FEATURES: &[&str] = &[
 pub(super) async fn config(
     State(shared): State<Arc<Shared>>,
     local: Option<Extension<FromLoopback>>,
+    Extension(connection): Extension<Arc<Connection>>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<JsonResponse<ConfigResponse>, Refused> {
     Parameters::<NoParams>::from_uri(&uri)?;
+    connection.mark_measuring();
     let mut seen = std::collections::BTreeSet::new();
     let edges = (shared.env.edges)().into_iter().filter(|edge| seen.insert(edge.clone()));
     let edges =

@@ -125,6 +125,28 @@ async fn the_per_address_rate_limit_applies_only_to_unauthenticated_connections(
 }
 
 #[tokio::test]
+async fn measurements_do_not_keep_the_clients_of_an_address_from_connecting() {
+    let limits =
+        Limits { unauthenticated_per_minute: 2, connections_per_address: 10, ..Limits::default() };
+    let harness = Harness::with_limits(limits).await;
+    let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
+    let status = async |path: &str, token: &str| {
+        let mut connection = RawConnection::open(edge).await;
+        let request = get(path, token).replace("\r\n\r\n", "\r\nconnection: close\r\n\r\n");
+        connection.send(&request).await;
+        connection.read_to_end().await["HTTP/1.1 ".len()..][..3].to_owned()
+    };
+    for _ in 0..10 {
+        assert_eq!(status("/v1/config", "none").await, "200");
+    }
+    assert_eq!(status("/v1/limits", &token).await, "200");
+    // More measurements than the address may have clients are a flood.
+    for expected in ["200", "200", "429"] {
+        assert_eq!(status("/v1/config", "none").await, expected);
+    }
+}
+
+#[tokio::test]
 async fn connections_and_sessions_are_limited_per_address() {
     let limits = Limits { connections_per_address: 2, ..Limits::default() };
     let harness = Harness::with_limits(limits).await;
