@@ -45,12 +45,14 @@ pub(crate) async fn permissions(
 ) -> Result<JsonResponse<PermissionsResponse>, Refused> {
     let id = path.conversation(&shared, &user)?;
     let query = Query::May(Permission::Post);
-    let may_post = match shared.route.query(id, Some(user.actor), query).await {
-        Ok(_) => true,
-        Err(refusal) if [ErrorCode::Forbidden, ErrorCode::Blocked].contains(&refusal.code) => false,
+    let permissions = match shared.route.query(id, Some(user.actor), query).await {
+        Ok(_) => PermissionsResponse { may_post: true, muted_for_ms: None },
+        Err(refusal) if [ErrorCode::Forbidden, ErrorCode::Blocked].contains(&refusal.code) => {
+            PermissionsResponse { may_post: false, muted_for_ms: refusal.retry_after_ms }
+        }
         Err(refusal) => return Err(refusal.into()),
     };
-    Ok(JsonResponse(PermissionsResponse { may_post }))
+    Ok(JsonResponse(permissions))
 }
 
 /// `PUT /v1/groups/{id}/bans/{user}`

@@ -81,9 +81,13 @@ pub(super) async fn a_mute_silences_a_member_and_their_hooks(mesh: &Mesh) {
     let earlier_link = loud.invite(&group).await;
 
     let mute = format!("/v1/groups/{group}/bans/loud");
-    owner.request_ok("PUT", &mute, json!({"kind": "mute"})).await;
     let permissions = format!("/v1/groups/{group}/permissions");
-    assert_eq!(loud.get(&permissions).await["may_post"], false);
+    let until_ms = tasks::clock::unix_ms() + 600_000;
+    owner.request_ok("PUT", &mute, json!({"kind": "mute", "until_ms": until_ms})).await;
+    let left_ms = loud.get(&permissions).await["muted_for_ms"].as_u64().expect("a timed mute");
+    assert!((1..=600_000).contains(&left_ms), "{left_ms}");
+    owner.request_ok("PUT", &mute, json!({"kind": "mute"})).await;
+    assert_eq!(loud.get(&permissions).await, json!({"may_post": false}));
     assert_eq!(quiet.get(&permissions).await["may_post"], true);
     let edit = json!({"client_msg_id": "e", "body": "louder"});
     let subscription =

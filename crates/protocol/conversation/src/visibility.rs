@@ -190,7 +190,9 @@ impl<'a> Viewer<'a> {
             Sight::Whole
         } else if let Some(role) = self.role_in(&changed.roles) {
             Sight::OwnRole(role)
-        } else if channel::announces_members(changed) {
+        } else if channel::announces_members(changed)
+            || changed.restriction.as_ref().is_some_and(|it| self.user == Some(&it.user))
+        {
             Sight::Count
         } else {
             Sight::Nothing

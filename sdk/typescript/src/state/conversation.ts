@@ -30,8 +30,8 @@ import { type Row, rowsOf } from "./rows.ts";
 import { stable } from "./signal-map.ts";
 import { MESSAGES_MAX, PAGE, type Target, Timeline, type Window } from "./timeline.ts";
 
-/** A timed mute ends without an event. */
-const MUTE_CHECK_MS = 30_000;
+/** A longer timer would overflow and fire at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
 /** A malformed id gives `bad_request`. */
 const UNAVAILABLE = ["not_a_member", "not_found", "bad_request"];
 
@@ -96,7 +96,6 @@ export class Conversation {
   private readonly requestedSeqs = new Set<number>();
   private groupRequestId = 0;
   private viewers = 0;
-  private readonly checkMuteSoon: () => void;
   private readonly saveSoon: () => void;
   private readonly readGroupSoon: () => void;
   /** Reads the messages again, for example after keys for them have arrived. */
@@ -107,7 +106,6 @@ export class Conversation {
     readonly id: string,
   ) {
     const { tasks } = chat;
-    this.checkMuteSoon = tasks.coalesce(MUTE_CHECK_MS, () => this.isShown && this.readMuted());
     this.saveSoon = tasks.coalesce(300, () => this.save());
     this.readGroupSoon = tasks.coalesce(150, () => this.readGroup());
     this.reloadSoon = tasks.coalesce(500, () => this.reset({ seq: this.timeline.position }));
@@ -348,15 +346,19 @@ export class Conversation {
     const requestId = this.groupRequestId;
     const canBeMuted =
       this.group.value?.kind !== "direct" && this.roleMayPost.value && !this.frozen.value;
-    try {
-      const path = { id: this.id };
-      const muted =
-        canBeMuted &&
-        !(await this.chat.client.http.get("/v1/groups/{id}/permissions", { path })).may_post;
-      if (requestId === this.groupRequestId) this.muted.value = muted;
-    } finally {
-      if (this.muted.value) this.checkMuteSoon();
-    }
+    const { client, tasks } = this.chat;
+    const permissions = canBeMuted
+      ? await client.http.get("/v1/groups/{id}/permissions", { path: { id: this.id } })
+      : undefined;
+    const isCurrent = () => requestId === this.groupRequestId;
+    if (!isCurrent()) return;
+    this.muted.value = permissions?.may_post === false;
+    // A timed mute ends without an event.
+    const leftMs = permissions?.muted_for_ms ?? Infinity;
+    if (leftMs > TIMER_MS_MAX) return;
+    tasks.after(leftMs, () => {
+      if (isCurrent()) this.muted.value = false;
+    });
   }
 
   /** Reloads the root of a thread, whose count may or may not reflect a deletion already. */

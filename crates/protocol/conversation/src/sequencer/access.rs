@@ -31,12 +31,15 @@ impl Conversation {
         let Some(action) = Action::of_query(query) else { return Ok(()) };
         let is_admin = matches!(query, Query::Details { .. } | Query::Listing { is_admin: true });
         let authority = if is_admin { Authority::TenantAdmin } else { Authority::Member };
-        let mut standing = self.standing_with(&actor.user, authority, now_ms);
-        // Some lists need the right to change them, but stay readable during a freeze.
-        if *query != Query::May(Permission::Post) {
-            standing = standing.ignoring_freeze();
+        let standing = self.standing_with(&actor.user, authority, now_ms);
+        if *query == Query::May(Permission::Post) {
+            // A timed mute ends without an event, so the client learns when to ask again.
+            let retry_after_ms = self.restrictions.remaining_ms(&actor.user, now_ms);
+            let checked = self.check_access(actor, &standing, action);
+            return checked.map_err(|refusal| Refusal { retry_after_ms, ..refusal });
         }
-        self.check_access(actor, &standing, action)
+        // Some lists need the right to change them, but stay readable during a freeze.
+        self.check_access(actor, &standing.ignoring_freeze(), action)
     }
 
     /// Checks [`Action::Read`], which does not depend on the time. A user may read their own stream

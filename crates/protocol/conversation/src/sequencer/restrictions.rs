@@ -47,6 +47,13 @@ impl Restrictions {
         self.by_user.get(user)?.in_force(now_ms)
     }
 
+    /// Returns the time that remains of a user's timed restriction.
+    pub(super) fn remaining_ms(&self, user: &UserId, now_ms: u64) -> Option<u64> {
+        let restriction = self.by_user.get(user)?;
+        restriction.in_force(now_ms)?;
+        Some(restriction.until_ms? - now_ms)
+    }
+
     /// Returns the user's number, or else an unused one, or else that of the oldest restriction
     /// that has ended, or else one of an erased user.
     fn number_for(&self, user: &UserId, now_ms: u64) -> Option<u16> {

@@ -185,7 +185,7 @@ pub(super) fn reacted(seq: u64, count: u32) -> Change {
     }))
 }
 
-fn members(edit: impl FnOnce(&mut MembersChanged)) -> Change {
+pub(super) fn members(edit: impl FnOnce(&mut MembersChanged)) -> Change {
     let mut changed = MembersChanged {
         by: user("owner"),
         added: Vec::new(),

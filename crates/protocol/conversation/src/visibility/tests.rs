@@ -1,10 +1,12 @@
-use wire::change::{Expired, Reactors, Setting, SettingsChanged};
+use wire::change::{
+    Expired, Reactors, Restriction, RestrictionKind, Setting, SettingsChanged, StreamPosition,
+};
 use wire::command::{Answer, Delivery, Query};
 use wire::message::Body;
 
 use super::held::Outline;
 use super::page::PageFilter;
-use super::reference::{change, message, pinned, reacted, revised, sent, user};
+use super::reference::{change, members, message, pinned, reacted, revised, sent, user};
 use super::*;
 
 fn seen_from(change: &Change, first_seq: u64) -> Option<Change> {
@@ -78,6 +80,25 @@ fn a_reaction_in_a_channel_names_its_user_only_to_them_and_to_whoever_removes_it
     let Event::Reacted(reaction) = &mut change.event else { unreachable!() };
     reaction.removed = Some(Reactors::User(user("bob")));
     assert_eq!(sights(&change), [Sight::Whole, Sight::Whole, Sight::Count]);
+}
+
+#[test]
+fn a_mute_in_a_large_channel_is_announced_only_to_the_muted_user() {
+    let restriction = Restriction {
+        number: 0,
+        user: user("bob"),
+        kind: Some(RestrictionKind::Mute),
+        until_ms: None,
+        by: user("ann"),
+        since: StreamPosition { epoch: wire::Epoch(1), ver: 9 },
+    };
+    let mut change = members(|changed| {
+        changed.member_count = 20_000;
+        changed.restriction = Some(Box::new(restriction.clone()));
+    });
+    change.conversation.kind = ConversationKind::Channel;
+    let sights = ["bob", "cat"].map(|name| sight(&Viewer::member(&user(name)), &change));
+    assert_eq!(sights, [Sight::Count, Sight::Nothing]);
 }
 
 #[test]

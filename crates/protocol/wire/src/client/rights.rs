@@ -63,6 +63,9 @@ impl BanEntry {
 pub struct PermissionsResponse {
     /// False if the caller is muted, or if `post_policy` excludes their role.
     pub may_post: bool,
+    /// The time that remains of the caller's timed mute, which ends without an event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub muted_for_ms: Option<u64>,
 }
 
 /// Response to `GET /v1/groups/{id}/invites`.
