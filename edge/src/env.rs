@@ -34,6 +34,7 @@ pub(crate) struct Env {
     pub(crate) mesh: Mesh,
     pub(crate) public_url: String,
     pub(crate) edges: EdgeUrls,
+    pub(crate) configured_edges: EdgeUrls,
     pub(crate) limits: Limits,
     pub(crate) sends: Arc<SendMetrics>,
     /// Supervises every task of this edge.

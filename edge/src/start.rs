@@ -72,6 +72,8 @@ pub struct EdgeOptions {
     pub web: static_files::Bundle,
     /// The origins that CORS and WebSocket upgrades allow.
     pub origins: Origins,
+    /// All configured edges, including those that are down. The web client may connect to them.
+    pub configured_edges: EdgeUrls,
     /// The state that `GET /v1/backups` reports.
     pub backups: Backups,
     /// The development key of a local mesh. If set, loopback clients can get a token for any user.
@@ -94,6 +96,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         fetch,
         web,
         origins,
+        configured_edges,
         backups,
         dev_login,
         regional,
@@ -112,6 +115,7 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
         mesh,
         public_url,
         edges,
+        configured_edges,
         limits,
         stop: tasks.stopping(),
         tasks: tasks.clone(),

@@ -8,6 +8,7 @@ use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
 use hearth_stories::{eventually, http};
 use serde_json::json;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use crate::make_group;
@@ -23,11 +24,24 @@ async fn a_silently_killed_region_holds_its_sockets_until_it_is_restored() {
     let wait = Duration::from_millis(300);
     assert!(timeout(wait, request).await.is_err(), "a new connection hangs");
     assert!(timeout(wait, socket.next_of("pong")).await.is_err());
+    let policy = page_policy(&mesh.edge("us-east")).await;
+    assert!(policy.contains(&edge), "a page that loads now may use {edge} later: {policy}");
     mesh.run_ok(&["region", "restore", "eu-west"]);
     socket.until_closed().await;
     assert_eq!(http::get(&edge, "/v1/config", &token).await.status, 200);
     mesh.run_ok(&["region", "kill", "eu-west", "--silent"]);
     mesh.stop();
+}
+
+/// Returns the content security policy of the web client at an edge.
+async fn page_policy(edge: &str) -> String {
+    let address = edge.trim_start_matches("http://").parse().unwrap();
+    let mut stream = net::Net::connect(&net::OsNet, address).await.unwrap();
+    stream.write_all(b"HEAD / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
+    let mut head = String::new();
+    stream.read_to_string(&mut head).await.unwrap();
+    let policy = head.lines().find_map(|line| line.strip_prefix("content-security-policy: "));
+    policy.unwrap().to_owned()
 }
 
 async fn wait_until_in(client: &Client, expected: &str) {

@@ -79,8 +79,8 @@ fn ancestors(allows: &Origins, uri: &Uri) -> Result<Ancestors, Refused> {
 /// provider.
 fn connect_src(shared: &Shared) -> Vec<String> {
     let mut origins = BTreeSet::new();
-    let edges =
-        (shared.env.edges)().into_iter().map(|(_, url)| url).chain([shared.env.public_url.clone()]);
+    let edges = (shared.env.configured_edges)().into_iter().map(|(_, url)| url);
+    let edges = edges.chain([shared.env.public_url.clone()]);
     for edge in edges.filter_map(|url| origin(&url)) {
         origins.extend([edge.replacen("http", "ws", 1), edge]);
     }

@@ -162,6 +162,7 @@ async fn start(
         proxies,
         verifier: Arc::new(Verifier::new(options).unwrap()),
         origins: Arc::new(|origin| origin == "https://chat.example.org"),
+        configured_edges: context.edges.clone(),
         backups: Arc::default(),
         dev_login: Some(issuer.clone()),
         regional: regional.clone(),

@@ -246,6 +246,7 @@ async fn assemble(
                 public_url,
                 verifier: Arc::clone(&resources.verifier),
                 origins: Arc::new(|_| true),
+                configured_edges: Arc::new(Vec::new),
                 backups: Arc::default(),
                 dev_login: None,
                 regional: resources.regional.get(&node.region).cloned().unwrap_or_default(),

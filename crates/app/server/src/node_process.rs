@@ -447,6 +447,7 @@ impl Process {
         let addresses = shared.addresses.subscribe();
         let (extra_origins, known_addresses) =
             (config.edge.origins.clone(), shared.addresses.subscribe());
+        let configured = shared.addresses.subscribe();
         let external = BackupsResponse { external: true, ..BackupsResponse::default() };
         let backups = shared.context.world.zones.iter().map(|zone| (zone.id, external.clone()));
         let options = edge::EdgeOptions {
@@ -463,6 +464,7 @@ impl Process {
             origins: Arc::new(move |origin| {
                 origins::allows(&extra_origins, &known_addresses.borrow(), origin)
             }),
+            configured_edges: Arc::new(move || peers::configured_edges(&configured.borrow())),
             fetch: Some(crate::assembly::fetch),
             web: crate::pages::chat(),
             backups: Arc::new(Mutex::new(backups.collect())),

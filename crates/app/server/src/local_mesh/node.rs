@@ -218,6 +218,7 @@ fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
 
 fn edge_plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<EdgePlan> {
     let (lookup, ports) = (Arc::clone(resources), Arc::clone(resources));
+    let configured = Arc::clone(resources);
     let options = edge::EdgeOptions {
         tls: resources.tls().filter(|_| resources.is_advertised(id)),
         proxies: edge::Proxies::default(),
@@ -226,6 +227,7 @@ fn edge_plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<EdgePlan
         limits: resources.limits.edge.clone(),
         verifier: resources.verifier.lock().clone(),
         origins: Arc::new(|_| true),
+        configured_edges: Arc::new(move || configured.edges_configured()),
         fetch: Some(crate::assembly::fetch),
         web: crate::pages::chat(),
         backups: Arc::clone(&resources.backups),

@@ -297,6 +297,12 @@ impl Resources {
         let serving = open.iter().filter(|(_, edge)| !edge.is_isolated());
         serving.map(|(node, _)| (node.region, self.edge_url(node))).collect()
     }
+
+    /// Returns all edges, including those that are down.
+    pub(super) fn edges_configured(&self) -> Vec<(RegionId, String)> {
+        let edges = self.identities.keys().filter(|node| node.role == NodeRole::Edge);
+        edges.map(|node| (node.region, self.edge_url(node))).collect()
+    }
 }
 
 fn servers(

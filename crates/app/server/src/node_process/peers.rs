@@ -107,8 +107,13 @@ pub(super) fn redirect_targets(mesh: &Mesh, addresses: &Addresses) -> Vec<(Regio
     if mesh.reaches_core() {
         edge_urls(mesh.node(), addresses, &mesh.membership().borrow())
     } else {
-        addresses.edge_urls().map(|(region, url)| (region, url.to_owned())).collect()
+        configured_edges(addresses)
     }
+}
+
+/// Returns all edges, including those that are down.
+pub(super) fn configured_edges(addresses: &Addresses) -> Vec<(RegionId, String)> {
+    addresses.edge_urls().map(|(region, url)| (region, url.to_owned())).collect()
 }
 
 /// Returns the serving edges. While `me` drains, it is included only if another edge shares its URL.

@@ -178,6 +178,7 @@ fn edge_plan(id: &NodeId, world: &World) -> EdgePlan {
         limits: edge::Limits::default(),
         verifier: Arc::new(verifier(world, Path::new(""), dev, None, stream).unwrap()),
         origins: Arc::new(|_| true),
+        configured_edges: Arc::new(Vec::new),
         fetch: None,
         web: Default::default(),
         backups: Arc::default(),
