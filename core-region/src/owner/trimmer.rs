@@ -110,7 +110,9 @@ impl Trimmer {
         let rows = store.read_log(*shard, slot, ROWS_PER_READ).await?;
         let row = rows.iter().find(|row| starts.owns(row.at));
         let frame = row.and_then(|row| LogFrame::from_row(row).ok());
-        Ok(frame.is_some_and(|frame| frame.ts_ms < cutoff_ms))
+        // A date from a clock that was ahead would hold back every later row.
+        let is_future = |ts_ms| conversation::dates::is_future(ts_ms, self.wall_clock.unix_ms());
+        Ok(frame.is_some_and(|frame| frame.ts_ms < cutoff_ms || is_future(frame.ts_ms)))
     }
 
     /// Returns the positions of all readers of the log, or `None` if another core has claimed the

@@ -160,7 +160,7 @@ impl Pages {
     }
 
     /// Returns the timestamp of the last message at or before `as_of_ms`, or 0 if there is none.
-    /// The message `last_seq` must be later than that. Timestamps never decrease and few messages
+    /// The message `last_seq` must be later than that. Timestamps rise and few messages
     /// arrive while a user is paging, so the search starts at the end.
     async fn last_ts_before(
         &self,

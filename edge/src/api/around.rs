@@ -1,6 +1,8 @@
 //! Pages of history that are centred on a message or on a point in time.
 
+use conversation::dates;
 use futures_util::future::try_join_all;
+use tasks::clock::unix_ms;
 use wire::ConversationId;
 use wire::change::Recorded;
 use wire::command::{Actor, Answer, Query};
@@ -62,7 +64,7 @@ impl History<'_> {
     }
 
     /// Returns the seq of the first message at or after `at_ms`, or the seq after the head if there
-    /// is none. Timestamps never decrease, so each round narrows the range to an eighth.
+    /// is none. Timestamps rise, so each round narrows the range to an eighth.
     async fn first_at(&self, at_ms: u64) -> Result<u64, Refused> {
         let (head_seq, _) = self.probe(0).await?;
         let (mut earlier, mut found) = (0, head_seq + 1);
@@ -72,7 +74,15 @@ impl History<'_> {
                 (1..=PROBES).map(|n| earlier + n * step).filter(|seq| *seq < found).collect();
             let probes: Vec<_> = seqs.iter().map(|seq| self.probe(*seq)).collect();
             let probes = try_join_all(probes).await?;
-            for (seq, (_, ts_ms)) in seqs.into_iter().zip(probes) {
+            let mut times: Vec<_> = seqs.into_iter().zip(probes.iter().map(|it| it.1)).collect();
+            // A date from a clock that was ahead says nothing about the messages around it.
+            let is_usable = |(_, ts_ms): &(u64, Option<u64>)| {
+                !ts_ms.is_some_and(|ms| dates::is_future(ms, unix_ms()))
+            };
+            if times.iter().any(is_usable) {
+                times.retain(is_usable);
+            }
+            for (seq, ts_ms) in times {
                 if ts_ms.is_some_and(|ts_ms| ts_ms >= at_ms) {
                     found = seq;
                     break;

@@ -134,7 +134,7 @@ impl<'a> IndexEntry<'a> {
 
     /// Waits for the request that made a reservation to create its group.
     async fn wait_for(&self, reservation: Reservation) -> Result<Option<Box<View>>, Refusal> {
-        let age = Duration::from_millis(unix_ms().saturating_sub(reservation.ts_ms));
+        let age = Duration::from_millis(unix_ms().abs_diff(reservation.ts_ms));
         let deadline = Instant::now() + CREATION_WAIT.saturating_sub(age);
         let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
         loop {

@@ -28,18 +28,18 @@ pub(crate) async fn search(
         let step = missing.min(depth - missing).min((first_missing - last_seen) / 2);
         let after_ver = last_seen.max(first_missing.saturating_sub(1 + step.max(PAGE.into())));
         let changes = changes(route, conversation, after_ver, PAGE).await?;
-        let mut has_progressed = false;
+        let (mut has_progressed, end) = (false, first_missing);
         for change in changes.iter().map(|delivery| &delivery.change) {
-            if change.ver >= first_missing {
+            if change.ver >= end {
                 break;
             }
             has_progressed = true;
             let position = ChangeAt { ver: change.ver, epoch: change.epoch, ts_ms: change.ts_ms };
             if received.includes(position) {
-                last_seen = change.ver;
+                // So are the earlier ones, even if a wrong clock gave them later dates.
+                (last_seen, first_missing) = (change.ver, end);
             } else {
-                first_missing = change.ver;
-                break;
+                first_missing = first_missing.min(change.ver);
             }
         }
         if !has_progressed {

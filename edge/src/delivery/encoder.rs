@@ -239,7 +239,10 @@ impl EncodedEvent {
     fn frame_for_session(&self, session: &Session) -> Option<Encoded> {
         let change = &self.delivery.change;
         if let Some(left_ms) = self.left_ms(session)
-            && let Some(limited) = visibility::former::replacement(&self.delivery, left_ms)
+            && let Some(limited) = visibility::former::replacement(
+                &self.delivery,
+                visibility::former::cutoff_ms(left_ms, tasks::clock::unix_ms()),
+            )
         {
             return EventEncoder(self.context.clone()).encode(limited).frame_for(&session.actor);
         }

@@ -7,6 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 
+use conversation::dates;
 use conversation::log::{FRAME_OVERHEAD_BYTES, LogFrame, change_bytes};
 use wire::change::Recorded;
 use wire::command::{Refusal, View};
@@ -264,7 +265,7 @@ impl Pending {
             self.open = open;
             return None;
         }
-        self.last_ts_ms = LogFrame::ts_after(self.last_ts_ms, now_ms);
+        self.last_ts_ms = dates::after(self.last_ts_ms, now_ms);
         let slot = self.next_launch();
         let frame = Arc::new(LogFrame {
             epoch: self.epoch,

@@ -1,10 +1,9 @@
 //! A wall clock that is checked against the clocks of the other nodes.
 //!
-//! Message timestamps are informational, and never decrease within a conversation. A single message
-//! stamped by a clock that is a day ahead would therefore give all later messages the same future
-//! time. To prevent this, a node whose clock differs from the others' by more than [`TOLERANCE`]
-//! uses their time. The reference is the lower median of all clocks, including the local one, so
-//! one wrong or malicious clock cannot move it. If there are only two clocks, the earlier one wins.
+//! A message keeps the timestamp that it was given, so a node whose clock differs from the others'
+//! by more than [`TOLERANCE`] uses their time. The reference is the lower median of all clocks,
+//! including the local one, so one wrong or malicious clock cannot move it. If there are only two
+//! clocks, the earlier one wins.
 
 use std::sync::Arc;
 

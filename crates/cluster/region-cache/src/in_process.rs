@@ -29,12 +29,13 @@ const BUCKETS: NonZeroUsize = NonZeroUsize::new(100_000).expect("the value is no
 /// Maximum total size of cached pages in bytes. Beyond it, the pages of the least recently read
 /// conversation are evicted.
 const ALL_PAGES_BYTES: usize = 32 * 1024 * 1024;
+const CLOCK_SKEW: Duration = Duration::from_secs(150);
 
 /// A [`SoftState`] held in the memory of this process.
 pub struct InProcess(Mutex<State>);
 
 struct State {
-    /// The latest time observed. It never goes back, although the process clock may jump and each
+    /// The latest time observed. It goes back only by more than [`CLOCK_SKEW`], because each
     /// simulated edge has its own clock.
     now: Duration,
     /// Each user's sessions with their expiry times.
@@ -88,7 +89,8 @@ impl InProcess {
 
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock();
-        state.now = state.now.max(unix_time());
+        let now = unix_time();
+        state.now = if state.now > now + CLOCK_SKEW { now } else { state.now.max(now) };
         state
     }
 }

@@ -13,6 +13,8 @@
 use wire::change::{Activity, Joined};
 use wire::{ConversationId, ConversationKind};
 
+use crate::dates;
+
 /// Number of initial messages in a conversation that always cause a note. If a user has thousands
 /// of conversations, most of them are short, so their position in the inbox is known without a
 /// read. Each note costs a commit for every member, so the number is small.
@@ -43,7 +45,9 @@ pub fn no_note_until(id: &ConversationId, seq: u64, ts_ms: u64) -> u64 {
 /// message was sequenced, and is ignored for the [`FIRST_MESSAGES`].
 #[must_use]
 pub fn should_notify(id: &ConversationId, seq: u64, ts_ms: u64, previous_ms: u64) -> bool {
-    seq <= FIRST_MESSAGES || end_of_day(id, previous_ms) < ts_ms
+    seq <= FIRST_MESSAGES
+        || end_of_day(id, previous_ms) < ts_ms
+        || dates::is_future(previous_ms, ts_ms)
 }
 
 /// Returns the activity note for a message.

@@ -216,9 +216,10 @@ impl Revisions {
             Some((message.seq, message.revision.as_ref()?.ts_ms))
         });
         let revised: BTreeMap<u64, u64> = revised.collect();
-        self.last_ms
-            .iter()
-            .all(|(seq, ts_ms)| revised.get(seq).is_some_and(|revised_ms| revised_ms >= ts_ms))
+        self.last_ms.iter().all(|(seq, &ts_ms)| {
+            // A much later date may be that of an earlier revision, by a clock that was ahead.
+            revised.get(seq).is_some_and(|&ms| ms >= ts_ms && !crate::dates::is_future(ms, ts_ms))
+        })
     }
 }
 
@@ -358,6 +359,7 @@ mod tests {
             revisions.are_applied_to(&[row])
         };
         assert!(is_applied(Some(70)) && is_applied(Some(90)), "a newer revision is also accepted");
+        assert!(!is_applied(Some(86_400_000)), "the row has an edit from before a correction");
         assert!(!is_applied(Some(50)) && !is_applied(None) && !revisions.are_applied_to(&[]));
     }
 

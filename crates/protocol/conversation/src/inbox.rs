@@ -22,8 +22,8 @@ use wire::limits::SYNC_CHANGES;
 use wire::person::{ConversationSettings, Notify};
 use wire::{ConversationId, ConversationKind};
 
-use crate::activity;
 use crate::projection::{ActivityRow, ConfiguredRow, ConsentRow, InboxRow};
+use crate::{activity, dates};
 
 /// The prefix of the table entries in a user's stream with which edges agree on the home of a group
 /// that is not in the inbox yet.
@@ -113,7 +113,20 @@ impl Join {
 
     /// Returns the latest time at which the conversation may have been active.
     fn latest_ms(&self) -> u64 {
-        self.last.map_or(u64::MAX, |last| last.until_ms.max(self.joined_ms))
+        self.last.map_or(u64::MAX, |last| last.until_ms.max(self.since_ms()))
+    }
+
+    /// Returns the time of the join, or that of a later message if the clock was corrected in
+    /// between.
+    fn since_ms(&self) -> u64 {
+        match self.last {
+            Some(last)
+                if last.seq >= self.joined_seq && dates::is_future(self.joined_ms, last.ts_ms) =>
+            {
+                last.ts_ms
+            }
+            Some(_) | None => self.joined_ms,
+        }
     }
 }
 

@@ -230,7 +230,8 @@ impl KnownHeads {
                 later.preview_ver
             };
             let last_message_ms = if new.run == old.run && !old.has_moved_out {
-                new.last_message_ms.max(old.last_message_ms)
+                let highest_ms = new.last_message_ms.max(old.last_message_ms);
+                highest_ms.map(|ms| crate::dates::after(ms, later.last_message_ms.unwrap_or(ms)))
             } else {
                 later.last_message_ms
             };

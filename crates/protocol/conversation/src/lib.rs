@@ -22,6 +22,7 @@
 //! | [`folding`] | Compares words regardless of case, accents and spelling variants |
 //! | [`people`] | Profiles and blocking |
 //! | [`dedupe`] | The outcome of an earlier send with the same `client_msg_id` |
+//! | [`dates`] | Timestamps across clock skew and corrections |
 //! | [`log`] | The contents of one slot of the shard log |
 //! | [`shard`] | The right to write the log (lease, takeover), and when an append may be acknowledged (owner) |
 //! | [`moving`] | Moves of a conversation between shards |
@@ -46,6 +47,7 @@ pub mod channel;
 pub mod completeness;
 pub mod consent;
 pub mod consumer;
+pub mod dates;
 pub mod dedupe;
 pub mod delivery;
 pub mod directory;

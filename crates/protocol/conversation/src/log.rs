@@ -29,8 +29,8 @@ pub struct LogFrame {
     pub epoch: Epoch,
     /// The frame's slot in the log.
     pub slot: Slot,
-    /// The owner's wall-clock time in milliseconds since the Unix epoch, but never less than that
-    /// of the previous slot ([`LogFrame::ts_after`]).
+    /// The owner's wall-clock time in milliseconds since the Unix epoch, which follows that of the
+    /// previous slot by [`crate::dates::after`].
     pub ts_ms: u64,
     /// The changes, in the order in which they were sequenced.
     pub changes: Vec<Recorded>,
@@ -77,13 +77,6 @@ impl LogFrame {
     #[must_use]
     pub fn weight(&self) -> usize {
         self.changes.len().max(1)
-    }
-
-    /// Returns the timestamp for a frame written at `now_ms` after a frame with `last_ts_ms`.
-    /// Clocks may step backwards, but frame timestamps must not.
-    #[must_use]
-    pub fn ts_after(last_ts_ms: u64, now_ms: u64) -> u64 {
-        now_ms.max(last_ts_ms)
     }
 
     /// Encodes the frame.
@@ -279,10 +272,5 @@ mod tests {
         let row = Position { slot: Slot(301), ..at };
         let misplaced = LogFrameError::Misplaced { row, frame: at };
         assert_eq!(LogFrame::from_row(&LogRow { at: row, frame }), Err(misplaced));
-    }
-
-    #[test]
-    fn frame_timestamps_never_decrease() {
-        assert_eq!((LogFrame::ts_after(10, 7), LogFrame::ts_after(10, 12)), (10, 12));
     }
 }

@@ -344,7 +344,7 @@ impl Conversation {
         self.head_ver = change.ver;
         self.apply_placeholder(&change.event);
         self.last_epoch = self.last_epoch.max(change.epoch);
-        self.last_ts_ms = self.last_ts_ms.max(change.ts_ms);
+        self.last_ts_ms = crate::dates::after(self.last_ts_ms, change.ts_ms);
         if let Some(conflicts) = &mut self.conflicts {
             conflicts.observe(change);
         }

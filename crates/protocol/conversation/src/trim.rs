@@ -37,7 +37,8 @@ impl Readers {
     }
 }
 
-/// A binary search for the first row that is too recent to trim. Row timestamps never decrease.
+/// A binary search for the first row that is too recent to trim. Row timestamps fall only across
+/// the correction of a clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Search {
     /// Every row before this slot is old enough to trim.

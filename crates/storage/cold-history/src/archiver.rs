@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
+use conversation::dates;
 use conversation::projection::{ColdObjectRow, ColdState, MessageRow, Partition};
 use store::{Store, StoreError};
 use tasks::clock::unix_ms;
@@ -115,7 +116,7 @@ impl Archiver {
             Bucket { archiver: self, chat, first }.update(objects).await?;
         }
         let is_obsolete = |object: &&ColdObjectRow| match object.state {
-            ColdState::Retired { since_ms } => unix_ms().saturating_sub(since_ms) > RETIRED_KEPT_MS,
+            ColdState::Retired { since_ms } => unix_ms().abs_diff(since_ms) > RETIRED_KEPT_MS,
             ColdState::Pending | ColdState::Active => false,
         };
         let removals = objects.iter().filter(is_obsolete).map(catalogue::removal).collect();
@@ -150,6 +151,11 @@ impl Archiver {
             }
             match next.first() {
                 Some(change) if change.ts_ms < before_ms => due.push(first),
+                // A message with a future date is at least as old as the last one.
+                Some(change) if dates::is_future(change.ts_ms, unix_ms()) => {
+                    let last = self.store.messages(chat.id, head_seq, head_seq).await?;
+                    due.extend(last.iter().any(|it| it.ts_ms < before_ms).then_some(first));
+                }
                 Some(_) => break,
                 None => {}
             }

@@ -112,6 +112,11 @@ pub(crate) fn removal(object: &ColdObjectRow) -> StampedRow {
     StampedRow::removal(row(object).id, position(4))
 }
 
+fn is_from_fast_clock(hold: Position) -> bool {
+    let began_ms = hold.slot.0.saturating_sub(HOLD_LEASE.as_secs()) * 1_000;
+    conversation::dates::is_future(began_ms, tasks::clock::unix_ms())
+}
+
 fn position(slot: u64) -> Position {
     Position { epoch: Epoch(0), slot: Slot(slot) }
 }
@@ -153,7 +158,11 @@ impl Revision {
     /// Asks the archivers to wait while this future runs. The caller must still compare revisions.
     pub async fn hold(&self) -> Infallible {
         loop {
-            let until = position((unix_time() + HOLD_LEASE).as_secs());
+            let mut until = position((unix_time() + HOLD_LEASE).as_secs());
+            // A mark falls only with a new epoch.
+            if let Ok(Some(last)) = self.store.mark(self.shard, &Self::hold_mark()).await {
+                until.epoch.0 = last.epoch.0 + u64::from(is_from_fast_clock(last));
+            }
             if let Err(error) = self.store.write_mark(self.shard, &Self::hold_mark(), until).await {
                 tracing::warn!(%error, "failed to pause the archiving of cold history");
             }
@@ -167,6 +176,7 @@ impl Revision {
         while Instant::now() < deadline
             && let Some(until) = self.store.mark(self.shard, &Self::hold_mark()).await?
             && until.slot.0 > unix_time().as_secs()
+            && !is_from_fast_clock(until)
         {
             tracing::info!("cold history is waiting for a backup");
             sleep(HOLD_LEASE).await;

@@ -3,6 +3,7 @@
 //! A digest binds it to its user and detects corruption. It is neither secret nor authenticated: a
 //! client that modifies its cursor only changes which of its own events it receives.
 
+use conversation::dates;
 use conversation::delivery::cursor::Cursor;
 use data_encoding::BASE64URL_NOPAD;
 use ring::digest::{Context, SHA256};
@@ -62,6 +63,9 @@ pub(super) fn decode(
     let era = fields.optional().map_err(|_| invalid())?;
     if now_ms.saturating_sub(issued_ms) >= CURSOR_LIFETIME_MS {
         return Err(expired("the cursor is older than a day"));
+    }
+    if dates::is_future(issued_ms.max(cursor.since_ms()), now_ms) {
+        return Err(expired("the server's clock has been set back since the cursor was issued"));
     }
     Ok(((cursor, era), poll))
 }

@@ -99,7 +99,7 @@ impl Dedupe {
     }
 
     /// Ends the preload if `ts_ms` is before the window. It must be the time of the last unread
-    /// change or of a later one. Timestamps never decrease within a conversation.
+    /// change or of a later one.
     pub(crate) fn expire_unread(&mut self, ts_ms: u64, now_ms: u64) {
         if let Some(unread) = &mut self.unread {
             unread.has_expired |= now_ms.saturating_sub(ts_ms) > DEDUPE_MS + CLOCK_MARGIN_MS;

@@ -4,8 +4,8 @@
 //! A user may be in 10,000 conversations, but few of them change in any given minute. A cursor
 //! therefore lists only the recently changed conversations, each with the last change that the
 //! client has received. For all others it holds one timestamp, up to which the client has every
-//! change. Timestamps never decrease within a conversation, so the missing changes are exactly
-//! those after it.
+//! change. Timestamps rise within a conversation, so the missing changes are exactly those after
+//! it. They fall only when a clock is set back, and a cursor with a future timestamp has expired.
 //!
 //! Because the clocks of shard owners differ, a new timestamp is always [`CLOCK_SKEW_MS`] in the
 //! past. Conversations with more recent changes are listed explicitly.
@@ -15,9 +15,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use wire::{ConversationId, Durability, Epoch};
 
-/// Upper bound on the clock skew between an edge and a shard owner. Each clock is off by at most
-/// one minute.
-pub const CLOCK_SKEW_MS: u64 = 150_000;
+pub use crate::dates::CLOCK_SKEW_MS;
 
 /// Maximum number of conversations listed in a cursor. A client that has missed or receives changes
 /// in more conversations should reload its inbox and start over.

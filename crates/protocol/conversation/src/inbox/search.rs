@@ -102,7 +102,7 @@ impl Search {
                 SortPosition::Unknown => uncertain.push(id),
                 SortPosition::OffPage => continue,
             }
-            let noted_ms = join.last.map_or(0, |last| last.ts_ms).max(join.joined_ms);
+            let noted_ms = join.last.map_or(0, |last| last.ts_ms).max(join.since_ms());
             floors.push(Reverse(self.inbox.key(id, noted_ms)));
             if floors.len() > self.limit + 1 {
                 floors.pop();
@@ -165,7 +165,7 @@ impl Search {
     fn defer_join(&mut self, id: ConversationId, join: &Join, ts_ms: u64) {
         // A note can arrive before the announcement of its message.
         let ts_ms = ts_ms.max(join.last.map_or(0, |last| last.ts_ms));
-        let key = self.inbox.key(id, ts_ms.max(join.joined_ms));
+        let key = self.inbox.key(id, ts_ms.max(join.since_ms()));
         if ts_ms > self.as_of_ms() || self.is_after_cursor(key) {
             self.deferred.push(key);
         }
@@ -180,13 +180,13 @@ impl Search {
 
     /// Determines a conversation's position from its activity notes alone.
     fn locate(&self, id: ConversationId, join: &Join) -> SortPosition {
-        if join.joined_ms > self.as_of_ms() {
+        if join.since_ms() > self.as_of_ms() {
             return SortPosition::OffPage;
         }
         let Some(last) = join.last.filter(|last| last.ts_ms <= self.as_of_ms()) else {
             return SortPosition::Unknown;
         };
-        let earliest = self.inbox.key(id, last.ts_ms.max(join.joined_ms));
+        let earliest = self.inbox.key(id, last.ts_ms.max(join.since_ms()));
         if !self.is_after_cursor(earliest) {
             return SortPosition::OffPage;
         }
@@ -223,9 +223,9 @@ impl Search {
         let inbox = self.inbox.clone();
         let Some(join) = inbox.get(&id) else { return };
         self.record_note(id, join, last.unwrap_or_default(), now_ms);
-        let reported = join.last.map(|last| inbox.key(id, last.ts_ms.max(join.joined_ms)));
+        let reported = join.last.map(|last| inbox.key(id, last.ts_ms.max(join.since_ms())));
         let noted_key = reported.filter(|reported| self.entries.remove(reported).is_some());
-        let key = inbox.key(id, snapshot_ms.max(join.joined_ms));
+        let key = inbox.key(id, snapshot_ms.max(join.since_ms()));
         let key = if self.is_after_cursor(key) { Some(key) } else { noted_key };
         if let Some(key) = key {
             self.put(key, Some(last));
@@ -265,7 +265,7 @@ impl Search {
                 joined_seq: join.joined_seq,
                 head_seq: last.seq,
                 read_seq: join.joined_seq.saturating_sub(1),
-                last_ts_ms: last.ts_ms.max(join.joined_ms),
+                last_ts_ms: last.ts_ms.max(join.since_ms()),
                 preview: InboxPreview::default(),
                 settings: self.inbox.settings(&id),
                 preview_ver: 0,

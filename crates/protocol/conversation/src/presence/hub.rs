@@ -118,8 +118,9 @@ impl Hub {
         entry.local.retain(|(from, _)| *from != stream);
         from.reported -= before - entry.local.len();
         match presence {
+            Presence::Offline { last_seen_ms: 0 } => {}
             Presence::Offline { last_seen_ms } => {
-                entry.last_seen_ms = entry.last_seen_ms.max(last_seen_ms);
+                entry.last_seen_ms = crate::dates::after(entry.last_seen_ms, last_seen_ms);
             }
             present if from.reported < USERS_PER_EDGE_MAX => {
                 from.reported += 1;

@@ -7,6 +7,7 @@ use wire::command::ScrubTarget;
 use wire::{ClientMsgId, Position, UserId};
 
 use super::{Plan, Stage, erased_count, superseded_after};
+use crate::dates;
 use crate::dedupe::{DedupeEntry, FORGOTTEN};
 use crate::moving::stamp;
 use crate::projection::{
@@ -196,7 +197,8 @@ impl Plan<'_> {
 
     fn is_deleted(&self, seq: u64) -> bool {
         let revision = self.page.message(seq).and_then(|(_, message)| message.revision.as_ref());
-        revision.is_some_and(|it| it.deleted && it.ts_ms <= self.horizon.ts_ms)
+        let is_old = |ms| ms <= self.horizon.ts_ms || dates::is_future(ms, self.context.now_ms);
+        revision.is_some_and(|it| it.deleted && is_old(it.ts_ms))
     }
 
     fn on_expired(&mut self, seq: u64, ver: u64) {

@@ -100,7 +100,7 @@ impl Conversation {
                     || self.members.len() > MENTION_ALL_MEMBERS,
             },
             role: role.or((kind == ConversationKind::User).then_some(Role::Member)),
-            restriction: self.restrictions.in_force(user, now_ms.max(self.last_ts_ms)),
+            restriction: self.restrictions.in_force(user, now_ms),
             counterpart: self.counterpart_of(user),
             tenant_roles: TenantRoles::NONE,
             is_app: user.is_app(),

@@ -276,8 +276,8 @@ impl Conversation {
         self.location.visible_epoch(context.epoch).max(self.last_epoch)
     }
 
-    /// Wraps an event in a change that comes `offset` changes after the next `ver`. The epoch and
-    /// timestamp never decrease.
+    /// Wraps an event in a change that comes `offset` changes after the next `ver`. The epoch never
+    /// decreases.
     pub(super) fn new_change(
         &self,
         context: DecisionContext<'_>,
@@ -293,9 +293,9 @@ impl Conversation {
         }
     }
 
-    /// Returns the timestamp for a change decided now. It never decreases.
+    /// Returns the timestamp for a change decided now.
     pub(super) fn ts_ms(&self, context: DecisionContext<'_>) -> u64 {
-        context.now_ms.max(self.last_ts_ms)
+        crate::dates::after(self.last_ts_ms, context.now_ms)
     }
 
     pub(super) fn commit(&self, context: DecisionContext<'_>, event: Event) -> Decision {

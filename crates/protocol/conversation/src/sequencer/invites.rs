@@ -89,7 +89,7 @@ impl Conversation {
         ttl_ms: u64,
     ) -> Result<Decision, Refusal> {
         let is_admin = rights::check(&standing, Action::ManageInvites).is_ok();
-        let now_ms = self.ts_ms(context);
+        let now_ms = context.now_ms;
         if let Some(Invite { expires_at_ms, .. }) = self.invites.find(&key) {
             return Ok(Decision::AlreadyApplied(Outcome::Invited {
                 expires_at_ms: *expires_at_ms,
@@ -147,8 +147,7 @@ impl Conversation {
         changed: MembersChanged,
     ) -> Decision {
         let is_affected = |invite: &&Invite| {
-            is_valid(invite, self.ts_ms(context))
-                && changed.removed.binary_search(&invite.by).is_ok()
+            is_valid(invite, context.now_ms) && changed.removed.binary_search(&invite.by).is_ok()
         };
         let invites: Vec<Invite> =
             self.invites.0.values().filter(is_affected).map(revoked).collect();
@@ -211,7 +210,7 @@ impl Conversation {
         actor: &Actor,
         key: &InviteKey,
     ) -> Result<Decision, Refusal> {
-        let invite = self.usable_invite(actor, key, self.ts_ms(context))?;
+        let invite = self.usable_invite(actor, key, context.now_ms)?;
         rights::check_not_app(&actor.user)?;
         if self.members.contains_key(&actor.user) {
             return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
@@ -231,7 +230,7 @@ impl Conversation {
         key: &InviteKey,
         now_ms: u64,
     ) -> Result<Answer, Refusal> {
-        let invite = self.usable_invite(actor, key, now_ms.max(self.last_ts_ms))?;
+        let invite = self.usable_invite(actor, key, now_ms)?;
         Ok(Answer::InvitePreview {
             name: self.name().unwrap_or_default(),
             member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
@@ -243,7 +242,6 @@ impl Conversation {
     /// Handles [`Query::Invites`](wire::command::Query::Invites).
     #[must_use]
     pub fn list_invites(&self, now_ms: u64) -> Answer {
-        let now_ms = now_ms.max(self.last_ts_ms);
         let is_open =
             |invite: &&Invite| is_valid(invite, now_ms) && self.may_invite(&invite.by, now_ms);
         let mut invites: Vec<Invite> = self.invites.0.values().filter(is_open).cloned().collect();
@@ -333,7 +331,7 @@ impl Conversation {
                 Some(existing) if invite.revoked && !existing.revoked => revoked(existing),
                 Some(_) => continue,
                 None if invite.revoked || are_revoked => continue,
-                None => match known.free_number(self.ts_ms(context)) {
+                None => match known.free_number(context.now_ms) {
                     // The link is older than everything after the fork, whatever its `ver` was.
                     Some(number) => Invite { number, created_ver: 0, ..invite.clone() },
                     None => continue,

@@ -50,7 +50,7 @@ impl Conversation {
         barred: &[UserId],
     ) -> Result<Decision, Refusal> {
         check_not_reserved(request.add)?;
-        let (by, now_ms) = (&actor.user, self.ts_ms(context));
+        let (by, now_ms) = (&actor.user, context.now_ms);
         let role_of = |member: &Member| member.role;
         let mut changed =
             roles::change_members(&self.members, role_of, by, &standing, request, self.head_seq)?;
@@ -108,7 +108,7 @@ impl Conversation {
         barred: &[UserId],
     ) -> Decision {
         let left = self.removal(user, vec![user.clone()]);
-        self.commit_members(context, self.with_successor(left, barred, self.ts_ms(context)))
+        self.commit_members(context, self.with_successor(left, barred, context.now_ms))
     }
 
     /// The suspended owner keeps their role, because a suspension can end. If it already has,
@@ -119,9 +119,8 @@ impl Conversation {
         user: &UserId,
         barred: &[UserId],
     ) -> Decision {
-        let heir = self
-            .heir(&barred.iter().collect(), self.ts_ms(context))
-            .filter(|_| self.is_owner(user));
+        let heir =
+            self.heir(&barred.iter().collect(), context.now_ms).filter(|_| self.is_owner(user));
         let Some(heir) = heir else { return Decision::AlreadyApplied(Outcome::Noted) };
         self.commit_members(context, promote(self.removal(user, Vec::new()), heir))
     }
@@ -183,7 +182,7 @@ impl Conversation {
         if if_owner && !may_cause_succession {
             return Ok(Answer::Successors(Vec::new()));
         }
-        Ok(Answer::Successors(self.successors(now_ms.max(self.last_ts_ms))))
+        Ok(Answer::Successors(self.successors(now_ms)))
     }
 
     /// Returns the member to promote, or `None` if an owner remains or nobody qualifies.

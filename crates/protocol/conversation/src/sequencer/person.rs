@@ -146,7 +146,7 @@ impl Conversation {
         let before = self.person.profile();
         let (mut profile, settings) = requested.apply_to(before, self.person.settings());
         if profile != *before {
-            profile.changed_ms = self.ts_ms(context).max(profile.changed_ms + 1);
+            profile.changed_ms = crate::dates::after(profile.changed_ms + 1, self.ts_ms(context));
         }
         let is_replacement = self.has_profile();
         let has_new_name = !is_replacement

@@ -134,8 +134,8 @@ impl Conversation {
                 self.facts.is_none().then(|| Event::Created(created.clone()))?
             }
             Event::MembersChanged(changed) => {
-                let changed = self.recover_members(stranded, changed, self.ts_ms(context))?;
-                let changed = self.with_successor(changed, &[], self.ts_ms(context));
+                let changed = self.recover_members(stranded, changed, context.now_ms)?;
+                let changed = self.with_successor(changed, &[], context.now_ms);
                 Event::MembersChanged(MembersChanged { recovered_from, ..changed })
             }
             // An author's edit does not undo a deletion by a moderator.

@@ -102,7 +102,7 @@ impl Conversation {
         };
         let mut change = self.new_change(context, 0, Event::MovedIn(moved));
         // Keep the timestamp later than every timestamp assigned by the previous owner.
-        change.ts_ms = change.ts_ms.max(self.last_ts_ms + 1);
+        change.ts_ms = crate::dates::after(self.last_ts_ms, context.now_ms.saturating_sub(1)) + 1;
         Decision::Commit(vec![change])
     }
 

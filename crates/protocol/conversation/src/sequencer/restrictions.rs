@@ -111,7 +111,7 @@ impl Conversation {
         if self.members.get(&user).is_some_and(|target| target.role != Role::Member) {
             rights::check(&standing, Action::RestrictAdmins)?;
         }
-        let now_ms = self.ts_ms(context);
+        let now_ms = context.now_ms;
         if until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
             return Err(Refusal::new(ErrorCode::BadRequest, "until_ms: must be in the future"));
         }
@@ -167,7 +167,6 @@ impl Conversation {
     /// Handles [`Query::Restrictions`](wire::command::Query::Restrictions).
     #[must_use]
     pub fn list_restrictions(&self, after: Option<&UserId>, limit: u16, now_ms: u64) -> Answer {
-        let now_ms = now_ms.max(self.last_ts_ms);
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let rest = self.restrictions.by_user.range::<UserId, _>((from, Bound::Unbounded));
         let mut rest = rest.map(|(_, it)| it).filter(|it| it.in_force(now_ms).is_some());

@@ -97,7 +97,7 @@ impl Conversation {
         scrub: &Scrub,
         barred: &[UserId],
     ) -> Option<Step> {
-        let removal = self.erased_members(&scrub.target, barred, self.ts_ms(context));
+        let removal = self.erased_members(&scrub.target, barred, context.now_ms);
         let removal = removal.map(Event::MembersChanged);
         let event = removal.or_else(|| self.reset_for_erasure(&scrub.target))?;
         let changes = vec![self.new_change(context, 0, event)];

@@ -17,6 +17,13 @@ pub fn needs_membership(change: &Change, user: &UserId) -> bool {
             || matches!(change.event, Event::Created(_)))
 }
 
+/// Returns the date from which a user who left at `left_ms` may see no edit. If that is in the
+/// future, an edit with any date may have followed it.
+#[must_use]
+pub fn cutoff_ms(left_ms: u64, now_ms: u64) -> u64 {
+    if crate::dates::is_future(left_ms, now_ms) { 0 } else { left_ms }
+}
+
 /// Returns what a user who left at `left_ms` receives instead of an earlier change, if it differs.
 #[must_use]
 pub fn replacement(delivery: &Delivery, left_ms: u64) -> Option<Delivery> {

@@ -51,8 +51,8 @@ impl Conversation {
         let mut writes = match self.identity() {
             Some(stored) if stored.key == key => Vec::new(),
             Some(mut stored) if Some(&stored.key) == replaces => {
-                let now_ms = self.ts_ms(context);
-                stored.replaced_ts_ms.retain(|ts_ms| ts_ms + HOUR_MS > now_ms);
+                let now_ms = context.now_ms;
+                stored.replaced_ts_ms.retain(|ts_ms| ts_ms.abs_diff(now_ms) < HOUR_MS);
                 if stored.replaced_ts_ms.len() >= REPLACEMENTS_PER_HOUR {
                     let retry_after_ms = stored.replaced_ts_ms[0] + HOUR_MS - now_ms;
                     let answer = Answer::RateLimited { retry_after_ms };

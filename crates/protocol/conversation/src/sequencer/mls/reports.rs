@@ -5,6 +5,7 @@ use wire::command::{Actor, Answer, Refusal};
 use wire::{DeviceId, UserId};
 
 use super::{MlsDecision, group_event, is_leaving, mismatch};
+use crate::dates;
 use crate::moving::DecisionContext;
 use crate::sequencer::Conversation;
 
@@ -47,8 +48,9 @@ impl Conversation {
         }
         let mut group = self.mls.next_generation(self.head_ver + 1);
         if !self.may_always_reset(&actor.user) {
-            let now_ms = self.ts_ms(context);
-            let allowed_ms = group.member_reset_ts_ms.map_or(0, |last| last + RESET_INTERVAL_MS);
+            let now_ms = context.now_ms;
+            let last_ms = group.member_reset_ts_ms.filter(|ms| !dates::is_future(*ms, now_ms));
+            let allowed_ms = last_ms.map_or(0, |last| last + RESET_INTERVAL_MS);
             if now_ms < allowed_ms {
                 let answer = Answer::RateLimited { retry_after_ms: allowed_ms - now_ms };
                 return Ok(self.decision(context, Vec::new(), answer));

@@ -1,0 +1,31 @@
+//! Stored dates, which a wrong clock may have written. None of them overrides the present time.
+
+/// Upper bound on the clock skew between an edge and a shard owner. Each clock is off by at most
+/// one minute.
+pub const CLOCK_SKEW_MS: u64 = 150_000;
+
+/// Returns whether a date is further ahead of `now_ms` than clocks may differ. A clock has then been
+/// set back since the date was written.
+#[must_use]
+pub fn is_future(ts_ms: u64, now_ms: u64) -> bool {
+    ts_ms > now_ms.saturating_add(CLOCK_SKEW_MS)
+}
+
+/// Returns the date that follows `last_ms` at `now_ms`. It is earlier only across the correction of
+/// a clock, and never because of the skew between two nodes.
+#[must_use]
+pub fn after(last_ms: u64, now_ms: u64) -> u64 {
+    if is_future(last_ms, now_ms) { now_ms } else { now_ms.max(last_ms) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_date_falls_after_a_correction_but_not_with_skew() {
+        assert_eq!(after(10, 12), 12);
+        assert_eq!(after(7 + CLOCK_SKEW_MS, 7), 7 + CLOCK_SKEW_MS);
+        assert_eq!(after(8 + CLOCK_SKEW_MS, 7), 7);
+    }
+}
