@@ -11,6 +11,7 @@
 
 pub(crate) mod failover;
 pub(crate) mod follower;
+mod freshness;
 mod lag;
 pub mod region_change;
 pub(crate) mod replica;

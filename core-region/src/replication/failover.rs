@@ -390,7 +390,10 @@ impl Failover {
         let followed = follower_slot(&self.store, shard, &lease.starts, successor).await?;
         let committed = committed_slot(&self.store, shard, &lease.starts, successor).await?;
         let (end, last_ts_ms) = replicated_end(&successor_store, shard, &lease, followed).await?;
-        let since_ms = last_ts_ms.max(successor_store.fresh_as_of(shard, successor).await?);
+        let since_ms = super::freshness::latest_ms(
+            last_ts_ms,
+            successor_store.fresh_as_of(shard, successor).await?,
+        );
         Ok(ShardLossEstimate {
             shard,
             owner: lease.owner,
@@ -414,7 +417,8 @@ impl Failover {
         let rows = store.read_log(shard, last_slot, ROWS_PER_READ).await?;
         let last = rows.iter().find(|row| row.at.slot < fork.start && lease.starts.owns(row.at));
         let last_ts_ms = last.and_then(|row| LogFrame::from_row(row).ok()).map(|it| it.ts_ms);
-        let since_ms = last_ts_ms.max(store.fresh_as_of(shard, successor).await?);
+        let since_ms =
+            super::freshness::latest_ms(last_ts_ms, store.fresh_as_of(shard, successor).await?);
         let (owner, window_ms) = (lease.owner.clone(), since_ms.map(window_ms));
         Ok(ShardLossEstimate { shard, owner, frames_missing_min: 0, window_ms, since_ms })
     }

@@ -158,6 +158,7 @@ enum FollowError {
 async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
     let mut followers: HashMap<ShardId, ShardFollower> = HashMap::new();
     let mut lags = BTreeMap::<ShardId, FollowerLag>::new();
+    let mut written = round::Written::new();
     let [mut ticks, mut source_ticks] =
         [POLL_INTERVAL, SOURCE_POLL_INTERVAL].map(|period| follow.mesh.timings().interval(period));
     let mut membership = follow.mesh.membership();
@@ -177,7 +178,7 @@ async fn follow(follow: FollowerContext, followed: watch::Sender<Followed>) {
         });
         let steps = stream::iter(steps).buffer_unordered(CONCURRENT_SHARDS_MAX).collect();
         let steps: Vec<_> = lag::publish_during(&lags, steps).await;
-        lag::publish_during(&lags, round.finish(follow.node.region)).await;
+        lag::publish_during(&lags, round.finish(follow.node.region, &mut written)).await;
         let mut behind = false;
         for (shard, step) in steps {
             let new = || FollowerLag::new(shard, follow.world.region_name(follow.node.region));

@@ -3,16 +3,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use store::{ShardGroup, Store, StoreError};
 use tasks::clock;
 use tokio::sync::OnceCell;
+use tokio::time::Instant;
 use wire::{Position, RegionId, ShardId, ZoneId};
+
+use crate::replication::freshness;
 
 /// The committed mark may not include the acknowledgements of the last second.
 const MARK_DELAY_MS: u64 = 1_000;
+/// After this time without a write, another core may have followed the shard.
+const WRITTEN_TTL: Duration = Duration::from_secs(30);
 
+/// The last [`freshness`] value of each shard, and when this core wrote it.
+pub(super) type Written = BTreeMap<ShardId, (u64, Instant)>;
 type Reads<K, T> = Mutex<BTreeMap<K, Arc<OnceCell<Result<T, StoreError>>>>>;
 
 pub(super) struct Round {
@@ -65,12 +74,28 @@ impl Round {
     }
 
     /// Writes the freshness times. A later round supersedes a failed write.
-    pub(super) async fn finish(&self, region: RegionId) {
+    pub(super) async fn finish(&self, region: RegionId, written: &mut Written) {
         let fresh = std::mem::take(&mut *self.fresh.lock());
-        for (polled_ms, mut shards) in fresh {
+        written.retain(|_, (_, at)| at.elapsed() < WRITTEN_TTL);
+        let unknown = fresh.values().flatten().copied().filter(|it| !written.contains_key(it));
+        let read = |shard| async move {
+            let stored = self.store.fresh_as_of(shard, region).await.ok()?;
+            Some((shard, (stored.unwrap_or(0), Instant::now())))
+        };
+        let stored = join_all(unknown.map(read).collect::<Vec<_>>()).await;
+        written.extend(stored.into_iter().flatten());
+        let mut values = BTreeMap::<u64, Vec<ShardId>>::new();
+        for (polled_ms, shards) in fresh {
+            for shard in shards {
+                let Some((value, at)) = written.get_mut(&shard) else { continue };
+                *value = freshness::replace(*value, polled_ms.saturating_sub(MARK_DELAY_MS));
+                *at = Instant::now();
+                values.entry(*value).or_default().push(shard);
+            }
+        }
+        for (value, mut shards) in values {
             shards.sort_by_key(|shard| ShardGroup::of(*shard));
-            let as_of_ms = polled_ms.saturating_sub(MARK_DELAY_MS);
-            if let Err(error) = self.store.write_fresh_as_of(&shards, region, as_of_ms).await {
+            if let Err(error) = self.store.write_fresh_as_of(&shards, region, value).await {
                 tracing::debug!(%error, "failed to write freshness times");
             }
         }
