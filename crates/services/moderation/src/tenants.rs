@@ -99,7 +99,15 @@ pub(crate) async fn read_rules(
     context: &ServiceContext,
     tenant: &TenantId,
 ) -> Result<Vec<DatedRule>, Refusal> {
-    Ok(context.table(tenant, TABLE).get(RULES_KEY).await?.unwrap_or_default())
+    let mut rules: Vec<DatedRule> =
+        context.table(tenant, TABLE).get(RULES_KEY).await?.unwrap_or_default();
+    for rule in &mut rules {
+        // A rule that was set while the clock was ahead is in force.
+        if conversation::dates::is_future(rule.since_ms, unix_ms()) {
+            rule.since_ms = 0;
+        }
+    }
+    Ok(rules)
 }
 
 /// Replaces a tenant's rules and waits until every node's cached copy of the old rules has expired.

@@ -67,6 +67,11 @@ impl Bucket {
         now_ms: u64,
     ) -> Option<Kind> {
         let message_ref = (conversation, seq);
+        let empty_ms =
+            self.full_ms.saturating_sub(u64::from(budget.burst.get()) * refill_ms(budget));
+        if conversation::dates::is_future(empty_ms, now_ms) {
+            self.full_ms = now_ms;
+        }
         if now_ms < self.full_ms && seq <= self.usage(conversation).covered_seq {
             return None;
         }
@@ -173,6 +178,14 @@ mod tests {
             assert!(bucket.clone().take(quiet, budget, now_ms), "after {second} s");
         }
         assert_eq!(busy.map(|id| sent.iter().filter(|it| **it == id).count()), [43; 3]);
+    }
+
+    #[test]
+    fn a_push_by_a_fast_clock_does_not_silence_later_ones() {
+        let (mut bucket, budget, id) = (Bucket::default(), Budget::default(), conversation(1));
+        for (seq, now_ms) in [(1, 86_400_000), (2, 1_000)] {
+            assert_eq!(bucket.charge((id, seq), Class::Other, budget, now_ms), Some(Kind::Message));
+        }
     }
 
     #[test]

@@ -160,6 +160,10 @@ impl Indexer {
 
     fn purge_at(&self) -> Option<Instant> {
         let remaining_ms = self.checkpoint.purge_at_ms?.checked_sub(unix_ms());
+        // A longer wait comes from a clock that was ahead.
+        let remaining_ms = remaining_ms.filter(|ms| {
+            !conversation::dates::is_future(*ms, u64::from(self.feed.config.purge_after_s) * 1_000)
+        });
         Some(
             remaining_ms.map_or(self.committed_at, |ms| Instant::now() + Duration::from_millis(ms)),
         )

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use boxed_async::boxed_async;
+use conversation::dates;
 use conversation::log::LogFrame;
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
@@ -74,8 +75,9 @@ impl Dispatcher {
             return Ok(claims);
         };
         let (mut deliveries, conversation) = (self.deliveries.lock(), change.conversation);
+        let is_earlier = |ms| ms < at_ms || dates::is_future(ms, tasks::clock::unix_ms());
         let existing =
-            active.receivers(conversation).filter(|it| it.subscription.created_ms < at_ms);
+            active.receivers(conversation).filter(|it| is_earlier(it.subscription.created_ms));
         for receiver in existing.filter(|it| it.subscription.wants(change)) {
             let kind =
                 receiver.subscription.conversation.map_or(Kind::Tenant, |_| Kind::Conversation);

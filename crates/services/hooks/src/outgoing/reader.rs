@@ -148,7 +148,7 @@ impl Reader {
             hide(delivery);
         }
         let mut is_missed = !subscription.wants(&delivery.change);
-        let left_ms = removal.change.ts_ms;
+        let left_ms = former::cutoff_ms(removal.change.ts_ms, tasks::clock::unix_ms());
         // A member can read the current name and topic.
         if (!is_member || visibility::target_seq(&delivery.change.event).is_some())
             && let Some(limited) = former::replacement(delivery, left_ms)

@@ -117,7 +117,7 @@ impl RecentReports {
     /// original timestamp, and therefore its id.
     fn admit(&mut self, message: &str, now_ms: u64, per_day: Option<u8>) -> Result<u64, Refusal> {
         for list in [&mut self.counted, &mut self.exempt] {
-            list.retain(|(_, ts_ms)| now_ms < ts_ms + DAY_MS);
+            list.retain(|(_, ts_ms)| now_ms.abs_diff(*ts_ms) < DAY_MS);
         }
         let mut all = self.counted.iter().chain(&self.exempt);
         if let Some((_, ts_ms)) = all.find(|(reported, _)| reported == message) {

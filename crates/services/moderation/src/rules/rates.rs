@@ -39,7 +39,8 @@ impl RecentSends {
 
 /// Returns the number of timestamps within the window that ends at `ts_ms`.
 pub(super) fn count_within(earlier_ms: &[u64], ts_ms: u64, window_ms: u64) -> usize {
-    earlier_ms.iter().filter(|earlier| ts_ms.saturating_sub(**earlier) < window_ms).count()
+    let earlier_ms = earlier_ms.iter().filter(|ms| !conversation::dates::is_future(**ms, ts_ms));
+    earlier_ms.filter(|earlier| ts_ms.saturating_sub(**earlier) < window_ms).count()
 }
 
 #[cfg(test)]

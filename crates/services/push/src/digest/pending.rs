@@ -1,5 +1,6 @@
 //! The messages that wait for a user's next digest. Performs no I/O and stores no content.
 
+use conversation::dates;
 use serde::{Deserialize, Serialize};
 use wire::{ConversationId, UserId};
 
@@ -44,7 +45,7 @@ impl Streak {
     /// Returns the time until another digest may be sent. The interval doubles with each one, and
     /// starts over after the user's return or a long silence.
     pub(super) fn wait_ms(&mut self, delay_ms: u64, idle_ms: u64, now_ms: u64) -> u64 {
-        let elapsed_ms = now_ms.saturating_sub(self.last_ms);
+        let elapsed_ms = now_ms.abs_diff(self.last_ms);
         if elapsed_ms > idle_ms.min(2 * INTERVAL_MS_MAX) {
             self.count = 0;
         }
@@ -79,6 +80,13 @@ impl Pending {
         if self.items.iter().any(|it| it.is_same(&new)) {
             return;
         }
+        // Later times are those of a clock that was ahead.
+        for item in &mut self.items {
+            if dates::is_future(item.ready_ms, new.ready_ms) {
+                item.ready_ms = new.ready_ms;
+            }
+        }
+        self.due_ms.take_if(|due_ms| dates::is_future(*due_ms, now_ms + TIMER_MS_MAX));
         self.items.push(new);
         self.due_ms.get_or_insert(new.ready_ms.min(now_ms + TIMER_MS_MAX));
         let mut group: Vec<usize> = (0..self.items.len()).collect();
@@ -142,6 +150,17 @@ mod tests {
         pending.finish(&[], 0, 500);
         let seqs: Vec<_> = pending.items.iter().map(|it| it.seq).collect();
         assert_eq!((seqs, pending.due_ms), (vec![7, 496, 497, 498, 499, 500], Some(901)));
+    }
+
+    #[test]
+    fn a_digest_does_not_wait_for_the_times_of_a_fast_clock() {
+        const AHEAD_MS: u64 = 365 * 86_400_000;
+        let (mut pending, id) = (Pending::new(user("bob")), conversation(1));
+        pending.streak.record(AHEAD_MS);
+        pending.add(Item { ready_ms: AHEAD_MS, ..item(id, 1) }, AHEAD_MS);
+        pending.add(item(id, 2), 2);
+        assert_eq!((pending.due_ms, pending.items[0].ready_ms), (Some(902), 902));
+        assert_eq!(pending.streak.wait_ms(900, u64::MAX, 902), 0);
     }
 
     #[test]

@@ -67,7 +67,8 @@ impl Subscriber {
             self.sources.insert(0, *source);
             self.sources.truncate(SOURCES_MAX);
         }
-        if self.claim.as_ref().is_none_or(|stored| stored.issued_ms <= claim.issued_ms) {
+        let is_older = |ms| ms <= claim.issued_ms || conversation::dates::is_future(ms, now_ms);
+        if self.claim.as_ref().is_none_or(|stored| is_older(stored.issued_ms)) {
             self.claim = Some(claim.clone());
             self.confirmed_day = now_ms / DAY_MS;
             url.clone_into(&mut self.public_url);
