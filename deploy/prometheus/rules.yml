@@ -323,14 +323,6 @@ groups:
           summary: Nodes in {{ $labels.region }} cannot write leases, probably because a store server's clock was ahead
           runbook_url: docs/runbooks/store-clock-skewed.md
 
-      - alert: HearthClockUnconfirmed
-        expr: max by (zone) (hearth_clock_unconfirmed) == 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: Retention, due erasures and the pruning of backups in zone {{ $labels.zone }} wait for a confirmed time
-          runbook_url: docs/runbooks/clock-unconfirmed.md
-
       - alert: HearthDiskSpaceLow
         expr: hearth_disk_free_bytes / hearth_disk_size_bytes < 0.1
         for: 10m

@@ -134,8 +134,6 @@ async fn open_data_directory(archive: &Path) {
     let (unpacked, data) = (unpack(archive), tempfile::tempdir().unwrap());
     copy_contents(&unpacked.path().join("data"), data.path());
     let mesh = start(data, &unpacked.path().join("witnesses"));
-    // The data last ran years ago, so nothing expires until an operator confirms the time.
-    mesh.run_ok(&["admin", "clock", "confirm"]);
     verify(&mesh, unpacked.path()).await;
 }
 

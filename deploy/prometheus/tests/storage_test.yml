@@ -79,21 +79,6 @@ tests:
               summary: Nodes in us cannot write leases, probably because a store server's clock was ahead
               runbook_url: docs/runbooks/store-clock-skewed.md
 
-  - name: an unconfirmed clock warns
-    interval: 1m
-    input_series:
-      - series: hearth_clock_unconfirmed{zone="eu"}
-        values: 0x9 1x10
-    alert_rule_test:
-      - {alertname: HearthClockUnconfirmed, eval_time: 14m, exp_alerts: []}
-      - alertname: HearthClockUnconfirmed
-        eval_time: 16m
-        exp_alerts:
-          - exp_labels: {severity: warning, zone: eu}
-            exp_annotations:
-              summary: Retention, due erasures and the pruning of backups in zone eu wait for a confirmed time
-              runbook_url: docs/runbooks/clock-unconfirmed.md
-
   - name: a disk warns below 10 % and pages below 3 %
     interval: 1m
     input_series:

@@ -180,18 +180,3 @@ async fn a_scrape_follows_the_prometheus_conventions() {
     };
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: alerts"]
-async fn a_clock_that_has_jumped_alerts_until_the_time_is_confirmed() {
-    let mut mesh = Mesh::in_world(&small_world());
-    let backups = tempfile::tempdir().unwrap();
-    let url = backups.path().to_str().unwrap();
-    mesh.run_ok(&["backup", "create", "--zone", "global", "--to", url]);
-    mesh.restart_with_clock("+2d");
-    let Some(monitor) = monitor(&mesh, FAST).await else { return };
-    let alert = ["HearthClockUnconfirmed global ticket"];
-    monitor.until_firing(&alert).await;
-    mesh.run_ok(&["admin", "clock", "confirm"]);
-    monitor.until_resolved(&alert).await;
-}

@@ -1,57 +1,174 @@
-//! A wrong wall clock destroys nothing, and locks nobody out after a restore.
+//! A wrong wall clock destroys nothing and leaves nothing wrong, and a downtime stops no deletion.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
-use hearth_stories::doctor::failed_checks;
 use hearth_stories::mesh::{Mesh, load_world};
-use hearth_stories::user::User;
-use hearth_stories::{erasure, eventually, http};
+use hearth_stories::user::{User, text};
+use hearth_stories::{erasure, eventually};
 use serde_json::{Value, json};
+use tasks::clock::unix_ms;
 
-const FAILURES: &str = "hearth_compliance_job_failures_total";
+const DAY_S: u64 = 86_400;
+
+/// Starts a mesh in which a retention policy takes effect at once.
+fn start(erasure_grace_s: u64, backup_days: u16) -> Mesh {
+    let keys = format!("retention_grace_s = 0\nsweep_s = 1\nerasure_grace_s = {erasure_grace_s}");
+    let world = load_world("one-region").replace("erasure_grace_s = 0", &keys);
+    Mesh::in_world(
+        &world.replace("[[zone]]\n", &format!("[[zone]]\nbackup_days = {backup_days}\n")),
+    )
+}
 
 fn admin(mesh: &Mesh) -> User {
     User::with_roles(mesh, "demo", "root", &["tenant_admin"])
 }
 
-fn back_up(mesh: &Mesh, url: &str) -> Value {
-    serde_json::from_str(&mesh.run_ok(&["backup", "create", "--full", "--json", "--to", url]))
-        .unwrap()
+/// Makes a full backup, and returns its directory.
+fn back_up(mesh: &Mesh, url: &str) -> PathBuf {
+    let output = mesh.run_ok(&["backup", "create", "--full", "--json", "--to", url]);
+    let summary: Value = serde_json::from_str(&output).unwrap();
+    assert_eq!(summary["prune_error"], Value::Null);
+    Path::new(url).join("eu/backups").join(text(&summary["backup_id"]))
+}
+
+async fn first_seq(reader: &User, group: &str) -> Value {
+    reader.get(&format!("/v1/groups/{group}")).await["first_seq"].take()
+}
+
+async fn until_expired(reader: &User, group: &str, seq: u64) {
+    let is_expired = || async { (first_seq(reader, group).await == seq + 1).then_some(()) };
+    eventually("the expiry", is_expired).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: clocks"]
-async fn nothing_is_deleted_by_its_age_until_the_time_is_confirmed() {
-    let world = load_world("one-region").replace("erasure_grace_s = 0", "erasure_grace_s = 600");
-    let (mut mesh, folder) = (Mesh::in_world(&world), tempfile::tempdir().unwrap());
+async fn a_wrong_clock_destroys_nothing_across_restarts() {
+    let (mut mesh, folder) = (start(DAY_S, 1), tempfile::tempdir().unwrap());
+    let (url, root) = (folder.path().to_str().unwrap(), admin(&mesh));
+    let (kept, brief) = (root.group(&["bob"]).await, root.group(&[]).await);
+    root.send(&kept, "recent").await;
+    let policy = json!({"keep_s": DAY_S, "conversations": {&brief: 1}});
+    root.request_ok("PUT", "/v1/retention", policy).await;
+    let mut requests = vec![erasure::request(&root, json!({"user_id": "bob"})).await];
+    let (first, mut groups) = (back_up(&mesh, url), vec![kept]);
+
+    for offset in ["+365d", "+365d", "+0", "+365d", "+0", "-365d", "+0"] {
+        mesh.restart_with_clock(offset);
+        let root = admin(&mesh);
+        let (new, erased) = (root.group(&[]).await, root.group(&[]).await);
+        root.send(&new, "new").await;
+        groups.push(new);
+        requests.push(erasure::request(&root, json!({"conversation_id": erased})).await);
+        // This shows that the sweeps run.
+        until_expired(&root, &brief, root.send(&brief, "brief").await).await;
+        back_up(&mesh, url);
+        mesh.run_ok(&["backup", "prune", "--from", url, "--keep-days", "1"]);
+        assert!(first.exists(), "{offset}");
+        for group in &groups {
+            assert_eq!(first_seq(&root, group).await, 1, "{offset}");
+        }
+        for request in &requests {
+            assert_eq!(erasure::show(&root, request).await["state"], "pending", "{offset}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn deletions_resume_after_a_long_downtime() {
+    let (mut mesh, folder) = (start(1, 1), tempfile::tempdir().unwrap());
     let (url, root) = (folder.path().to_str().unwrap(), admin(&mesh));
     let group = root.group(&["bob"]).await;
-    root.send(&group, "recent").await;
-    root.request_ok("PUT", "/v1/retention", json!({"keep_s": 30 * 86_400})).await;
-    let request = erasure::request(&root, json!({"user_id": "bob"})).await;
-    let first = back_up(&mesh, url);
-    let first = folder.path().join("eu/backups").join(first["backup_id"].as_str().unwrap());
+    let seq = root.send(&group, "old").await;
+    root.request_ok("PUT", "/v1/retention", json!({"keep_s": DAY_S})).await;
+    let old = back_up(&mesh, url);
 
+    mesh.restart_with_clock("+9600h");
+    let root = admin(&mesh);
+    let request = erasure::request(&root, json!({"user_id": "bob"})).await;
+    erasure::until_state(&root, &request, "hidden").await;
+    mesh.restart_with_clock("+9605h");
+    until_expired(&admin(&mesh), &group, seq).await;
+    back_up(&mesh, url);
+    assert!(!old.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn deletions_with_a_future_date_count_from_the_correction() {
+    let world = load_world("one-region")
+        .replace(
+            "erasure_grace_s = 0",
+            "erasure_grace_s = 3600\nretention_grace_s = 3600\nsweep_s = 1",
+        )
+        .replace("[[zone]]\n", "[[zone]]\nbackup_days = 1\n");
+    let (mut mesh, folder) = (Mesh::in_world(&world), tempfile::tempdir().unwrap());
+    let url = folder.path().to_str().unwrap();
+    back_up(&mesh, url);
     mesh.restart_with_clock("+365d");
     let root = admin(&mesh);
-    assert!(back_up(&mesh, url)["prune_error"].as_str().unwrap().contains("clock confirm"));
-    for job in ["retention", "erasure-grace"] {
-        let series = format!("{FAILURES}{{job=\"{job}\"}}");
-        eventually(job, || async { (mesh.counter(&series).await > 0).then_some(()) }).await;
-    }
-    assert!(first.exists());
-    assert_eq!(http::history(&root.edge, &group, &root.token).await.len(), 1);
-    assert_eq!(erasure::show(&root, &request).await["state"], "pending");
-    assert_eq!(failed_checks(mesh.command(&[]), &[]), "clocks");
+    let (quiet, busy) = (root.group(&["bob"]).await, root.group(&[]).await);
+    let last = root.send(&quiet, "ahead").await;
+    root.send(&busy, "ahead").await;
+    root.request_ok("PUT", "/v1/retention", json!({"keep_s": 1})).await;
+    let request = erasure::request(&root, json!({"user_id": "bob"})).await;
+    let ahead = back_up(&mesh, url);
 
-    mesh.run_ok(&["admin", "clock", "confirm"]);
+    mesh.restart_with_clock("+0");
+    let root = admin(&mesh);
+    let later = root.send(&busy, "corrected").await;
     back_up(&mesh, url);
-    assert!(!first.exists());
-    mesh.restart_with_clock("+365d");
+    eventually("the end of the policy's grace period to be corrected", || async {
+        let effective_ms = root.get("/v1/retention").await["effective_ms"].as_u64().unwrap();
+        (effective_ms < unix_ms() + DAY_S * 1_000).then_some(())
+    })
+    .await;
+    mesh.restart_with_clock("+13h");
+    let root = admin(&mesh);
     erasure::until_state(&root, &request, "hidden").await;
-    let history = format!("/v1/conversations/{group}/messages");
-    eventually("the expiry", || async {
-        (root.get(&history).await["first_seq"] == 2).then_some(())
+    until_expired(&root, &busy, later).await;
+    until_expired(&root, &quiet, last).await;
+    assert!(ahead.exists());
+    mesh.restart_with_clock("+26h");
+    back_up(&mesh, url);
+    assert!(!ahead.exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn a_message_with_a_future_date_affects_nothing_after_the_correction() {
+    let mut mesh = Mesh::for_load("one-region");
+    let root = admin(&mesh);
+    let (group, other) = (root.group(&["bob", "cem"]).await, root.group(&[]).await);
+    let mute = json!({"kind": "mute", "until_ms": unix_ms() + DAY_S * 1_000});
+    root.request_ok("PUT", &format!("/v1/groups/{group}/bans/bob"), mute.clone()).await;
+    let link = root.invite(&group).await;
+    root.send(&group, "first").await;
+    mesh.restart_with_clock("+365d");
+    let root = admin(&mesh);
+    root.send(&group, "ahead").await;
+    let created_ahead = root.group(&[]).await;
+    root.until_joined(&created_ahead).await;
+    let cursor = text(&root.get("/v1/poll?wait_ms=0").await["cursor"]);
+
+    mesh.restart_with_clock("+0");
+    let (root, user) = (admin(&mesh), |name| User::new(&mesh, "eu-west", "demo", name));
+    assert_eq!(user("bob").try_send(&group).await, "forbidden");
+    root.request_ok("PUT", &format!("/v1/groups/{group}/bans/cem"), mute).await;
+    user("dan").request_ok("POST", &link, Value::Null).await;
+    let poll = format!("/v1/poll?wait_ms=0&cursor={cursor}");
+    assert_eq!(root.code("GET", &poll, Value::Null).await, "cursor_expired");
+    root.send(&group, "corrected").await;
+    root.send(&created_ahead, "corrected").await;
+    let ack = root.send_fields(&group, json!({"body": "sought"})).await;
+    assert!(ack["ts_ms"].as_u64().unwrap() <= unix_ms());
+    let around = format!("/v1/conversations/{group}/messages?limit=1&at_ms={}", ack["ts_ms"]);
+    assert_eq!(root.get(&around).await["messages"][0]["body"], "sought");
+    root.send(&other, "newest").await;
+    eventually("the inbox order", || async {
+        let inbox = root.get("/v1/inbox?limit=1").await;
+        (inbox["conversations"][0]["conversation_id"] == *other).then_some(())
     })
     .await;
 }
@@ -73,7 +190,7 @@ async fn logins_work_after_the_restore_of_a_decision_from_the_future() {
     let group = root.group(&[]).await;
     root.edit(&group, root.send(&group, "draft").await, "final").await;
     let mirror = folder.path().join("eu/ledger/decisions.z1/demo");
-    let tomorrow = (tasks::clock::unix_ms() + 80_000_000).to_string();
+    let tomorrow = (unix_ms() + 80_000_000).to_string();
     eventually("the mirrored edit", || async {
         let mut names = fs::read_dir(&mirror).ok()?.flatten().map(|it| it.file_name());
         names.find(|name| *name.to_string_lossy() > *tomorrow)
@@ -105,9 +222,12 @@ async fn a_backup_from_the_future_does_not_bring_back_a_deleted_message() {
     mesh.restart_with_clock("+0");
     admin(&mesh).unsend(&group, seq).await;
     let mirror = folder.path().join("eu/ledger/decisions.z1/demo");
-    eventually("the mirrored deletion", || async { fs::read_dir(&mirror).ok()?.next() })
-        .await
-        .unwrap();
+    eventually("the mirrored deletion", || async {
+        let mut names = fs::read_dir(&mirror).ok()?.flatten().map(|it| it.file_name());
+        // The name of an unfinished file has a `#`.
+        names.find(|name| !name.to_string_lossy().contains('#'))
+    })
+    .await;
     mesh.kill_9();
     fs::remove_dir_all(mesh.dir()).unwrap();
     mesh.run_ok(&["backup", "restore", "--from", url]);

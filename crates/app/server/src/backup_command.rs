@@ -464,8 +464,8 @@ async fn prune(options: Prune) -> anyhow::Result<()> {
     let keep = Duration::from_secs(u64::from(options.keep_days) * 24 * 60 * 60);
     for repository in options.source.open().await? {
         let zone = &repository.zone;
-        let now = tasks::clock::unix_time();
-        let pruned = Box::pin(backup::prune(&repository, keep, now)).await?;
+        let clock = Box::pin(Backup::open(&repository, None, Check::Sizes)).await?.clock();
+        let pruned = Box::pin(backup::prune(&repository, keep, &clock)).await?;
         if let Some(warning) = pruned.warning {
             out::note(format!("hearth: zone {zone}: {warning}"));
         }

@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use backup::{CreateOptions, Location, Place, Repository, Settings, Summary, ZoneAccess};
-use compliance::clock::Reading;
+use compliance::clock::Clock;
 use objects::{Access, BucketConfig, FormatError, Path, Scope, Storage};
 use serde::{Deserialize, Serialize};
 use service::Egress;
@@ -62,13 +61,12 @@ async fn prune(
     repository: &Repository,
     is_routine: bool,
 ) -> anyhow::Result<Option<String>> {
-    let now_ms = Reading::take(&*zone.raw, &zone.zone).await?.confirmed_ms()?;
-    let (keep, now) = (zone.zone.backups_kept, Duration::from_millis(now_ms));
-    if is_routine && !backup::has_expired(repository, keep, now).await? {
+    let (keep, clock) = (zone.zone.backups_kept, Clock::read(&*zone.raw, &zone.zone).await?);
+    if is_routine && !backup::has_expired(repository, keep, &clock).await? {
         return Ok(None);
     }
     ensure!(backup::is_owner(zone, repository).await?, "another mesh owns the destination");
-    Ok(Box::pin(backup::prune(repository, keep, now)).await?.warning)
+    Ok(Box::pin(backup::prune(repository, keep, &clock)).await?.warning)
 }
 
 /// Refuses to write as root where another user's server writes, because it could neither replace nor

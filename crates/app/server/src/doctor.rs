@@ -143,18 +143,6 @@ fn join_distinct(mut texts: Vec<&str>) -> String {
     format!("{}; and {} more", texts[..SHOWN_MAX].join("; "), texts.len() - SHOWN_MAX)
 }
 
-/// Checks that this machine's clock agrees with the time at which a zone last ran.
-pub(crate) async fn check_time(
-    store: &dyn store::Store,
-    zone: &topology::world::Zone,
-) -> Vec<Check> {
-    // Other checks report an unavailable store.
-    let reading = compliance::clock::Reading::take(store, zone).await.ok();
-    let jump = reading.and_then(|reading| reading.confirmed_ms().err());
-    let hint = "see docs/runbooks/clock-unconfirmed.md";
-    Vec::from_iter(jump.map(|jump| Check::failed("clocks", jump, hint)))
-}
-
 /// Checks the expiry of a certificate chain, given in Unix seconds. `lifetime_s` is that of its leaf.
 pub(crate) fn check_expiry(subject: &str, expires_at: u64, lifetime_s: u64) -> Check {
     /// Fewer days suggest that the renewal has failed.

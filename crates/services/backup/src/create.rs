@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use compliance::backup_owner::Identity;
-use compliance::clock::Reading;
+use compliance::clock::Clock;
 use store::{Store, StoreError};
 use tasks::clock;
 use wire::{Position, ShardId};
@@ -180,10 +180,10 @@ async fn find_parent(
 ) -> anyhow::Result<Option<Backup>> {
     let Some(check) = options.extend else { return Ok(None) };
     let Ok(newest) = Backup::open(repository, None, check).await else { return Ok(None) };
-    // A chain that started by a wrong clock would expire at the wrong time.
-    let now_ms = Reading::take(&*zone.raw, &zone.zone).await?.last_confirmed_ms();
-    let age = Duration::from_millis(now_ms.abs_diff(newest.manifest().base_ms));
-    let is_usable = age < CHAIN_AGE_MAX.min(zone.zone.backups_kept / 2)
+    let (clock, base_ms) = (Clock::read(&*zone.raw, &zone.zone).await?, newest.manifest().base_ms);
+    let is_usable = clock.age(base_ms) < CHAIN_AGE_MAX.min(zone.zone.backups_kept / 2)
+        // A chain that started by a wrong clock would expire at the wrong time.
+        && !clock.is_future(base_ms)
         && newest.chain.len() < CHAIN_LENGTH_MAX
         && !newest.needs_database_snapshot()
         && newest.manifest().cold_revision == zone.cold_revision().await?
@@ -235,6 +235,7 @@ impl Attempt<'_> {
             warnings: options.warnings.clone(),
             writer: identity,
             origin: repository.url.clone(),
+            jumps: Clock::read(&*zone.raw, &zone.zone).await?.jumps().to_vec(),
             ..Manifest::default()
         };
         // Most files are copied first, so that the pass after the cut follows it closely.

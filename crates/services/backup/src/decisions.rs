@@ -3,10 +3,11 @@
 mod admins;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use anyhow::bail;
 use bytes::Bytes;
-use compliance::clock::Reading;
+use compliance::clock::Clock;
 use compliance::decisions::{
     Area, Counts, OVERLAP_MS, Reopened, RestoreMarker, is_intact, key, time_of,
 };
@@ -63,12 +64,13 @@ pub(crate) async fn on_backup(
     repository: &Repository,
     is_routine: bool,
 ) -> anyhow::Result<()> {
-    let kept_ms = u64::try_from(zone.zone.backups_kept.as_millis()).unwrap_or(u64::MAX);
     let manifests = if is_routine { Vec::new() } else { manifest::all(repository).await? };
     let backups = manifests.into_iter().map(|it| it.as_of_ms());
-    let now_ms = Reading::take(&*zone.raw, &zone.zone).await?.last_confirmed_ms();
-    let oldest_ms = backups.fold(now_ms.saturating_sub(kept_ms), u64::min);
-    let is_expired = |key: &String| !is_needed(key, oldest_ms);
+    let oldest_ms = backups.min().unwrap_or(u64::MAX);
+    let clock = Clock::read(&*zone.raw, &zone.zone).await?;
+    let is_old =
+        |ts_ms| clock.age(ts_ms) > zone.zone.backups_kept + Duration::from_millis(OVERLAP_MS);
+    let is_expired = |key: &String| !is_needed(key, oldest_ms) && time_of(key).is_none_or(is_old);
     for key in spare_keys(repository).await? {
         if !is_routine && is_expired(&key) {
             repository.delete(&format!("{SPARES}/{key}")).await?;

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::{Identity, OWNERS};
+use compliance::clock::{Clock, Jump};
 use conversation::shard::Lease;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,9 @@ pub struct Manifest {
     pub(crate) snapshot_ms: Option<u64>,
     /// The time at which the chain's full backup started. Data deleted before it is not included.
     pub(crate) base_ms: u64,
+    /// The jumps of the zone's clock, for commands that cannot read its store.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) jumps: Vec<Jump>,
     pub(crate) highest_epoch: Epoch,
     /// The revision of the zone's cold history, which is the same for a whole chain.
     pub(crate) cold_revision: u64,
@@ -269,7 +273,7 @@ async fn candidates(repository: &Repository, until_ms: u64) -> anyhow::Result<Ve
 }
 
 /// Returns the end of the second in an ID, or the greatest time if it has none.
-fn started_ms(id: &str) -> u64 {
+pub(crate) fn started_ms(id: &str) -> u64 {
     let time = id.split('-').next().and_then(|time| time.parse::<jiff::Timestamp>().ok());
     time.map_or(u64::MAX, |time| time.as_millisecond().unsigned_abs() + 999)
 }
@@ -308,6 +312,13 @@ impl Backup {
     pub fn as_of_ms(&self) -> u64 {
         let latest_ms = tasks::clock::unix_ms() + compliance::decisions::OVERLAP_MS;
         self.chain.iter().map(Manifest::as_of_ms).rfind(|ms| *ms <= latest_ms).unwrap_or_default()
+    }
+
+    /// Returns this machine's clock, as if the zone had been stopped since the backup.
+    #[must_use]
+    pub fn clock(&self) -> Clock {
+        let Manifest { jumps, created_ms, .. } = self.manifest();
+        Clock::after(jumps.clone(), *created_ms, tasks::clock::unix_ms())
     }
 
     /// Opens a backup, by default the newest, and verifies its whole chain.

@@ -99,7 +99,7 @@ impl Progress {
     }
 
     async fn is_usable(&self, zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<bool> {
-        let age = Duration::from_millis(clock::unix_ms().saturating_sub(self.base_ms));
+        let age = Duration::from_millis(clock::unix_ms().abs_diff(self.base_ms));
         if age >= UNFINISHED_AGE_MAX.min(zone.zone.backups_kept / 2)
             || self.region != zone.region
             || self.cold_revision != zone.cold_revision().await?

@@ -1,11 +1,17 @@
 //! Deletes expired backups.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::manifest::{self, Backup, id_prefix};
+use compliance::clock::Clock;
+
+use crate::manifest::{self, Backup, Manifest};
 use crate::progress::UNFINISHED_AGE_MAX;
 use crate::repository::Repository;
 use crate::segment::Check;
+
+/// The object that holds [`Ages::seen_ms`].
+const SEEN: &str = "future-dates";
 
 /// The outcome of [`prune`].
 pub struct Pruned {
@@ -14,18 +20,60 @@ pub struct Pruned {
     pub warning: Option<String>,
 }
 
-/// Returns whether a backup started at least `keep` ago, without reading any manifest.
+/// The ages of a repository's backups, by their IDs.
+struct Ages<'a> {
+    clock: &'a Clock,
+    /// When each backup with a future date was first seen. It is at least that old.
+    seen_ms: BTreeMap<String, u64>,
+}
+
+impl<'a> Ages<'a> {
+    /// Also returns whether a future date is new.
+    async fn read(
+        repository: &Repository,
+        ids: &[String],
+        clock: &'a Clock,
+    ) -> anyhow::Result<(Self, bool)> {
+        let stored = repository.get(SEEN).await?.unwrap_or_default();
+        let mut seen_ms: BTreeMap<_, _> = serde_json::from_slice(&stored).unwrap_or_default();
+        seen_ms.retain(|id, _| ids.contains(id));
+        let known = seen_ms.len();
+        for id in ids {
+            if started_ms(id).is_some_and(|ms| clock.is_future(ms)) && !clock.is_behind() {
+                seen_ms.entry(id.clone()).or_insert(clock.now_ms());
+            }
+        }
+        let has_new = seen_ms.len() > known;
+        Ok((Self { clock, seen_ms }, has_new))
+    }
+
+    fn since_seen(&self, id: &str) -> Option<Duration> {
+        self.seen_ms.get(id).map(|ms| self.clock.age(*ms))
+    }
+
+    /// Returns `None` for a directory that no backup has created.
+    fn of(&self, id: &str) -> Option<Duration> {
+        started_ms(id).map(|ms| self.clock.age(ms)).max(self.since_seen(id))
+    }
+}
+
+fn started_ms(id: &str) -> Option<u64> {
+    let end_ms = manifest::started_ms(id);
+    (end_ms != u64::MAX && id.get(15..17) == Some("Z-")).then(|| end_ms - 999)
+}
+
+/// Returns whether [`prune`] may have work, without reading any manifest.
 ///
 /// # Errors
 /// Fails if the repository cannot be listed.
 pub async fn has_expired(
     repository: &Repository,
     keep: Duration,
-    now: Duration,
+    clock: &Clock,
 ) -> anyhow::Result<bool> {
-    let expired = id_prefix(now.saturating_sub(keep).as_secs() * 1000);
     let ids = repository.ids().await?;
-    Ok(ids.iter().filter_map(|id| id.split_once('-')).any(|(time, _)| time <= expired.as_str()))
+    let (ages, has_new) = Ages::read(repository, &ids, clock).await?;
+    Ok(has_new || ids.iter().any(|id| ages.of(id) >= Some(keep)))
 }
 
 /// Deletes the chains whose full backup is older than `keep`, and the remains of interrupted
@@ -37,21 +85,24 @@ pub async fn has_expired(
 pub async fn prune(
     repository: &Repository,
     keep: Duration,
-    now: Duration,
+    clock: &Clock,
 ) -> anyhow::Result<Pruned> {
     // Backups that start after this listing are not considered.
     let mut ids = repository.ids().await?;
     let manifests = manifest::all(repository).await?;
     let newest = Backup::open(repository, None, Check::Sizes).await?;
-    let before_ms = |age| u64::try_from(now.saturating_sub(age).as_millis()).unwrap_or(u64::MAX);
-    let expired_ms = before_ms(keep).min(newest.manifest().base_ms);
-    let abandoned = id_prefix(before_ms(UNFINISHED_AGE_MAX));
+    let (ages, has_new) = Ages::read(repository, &ids, clock).await?;
+    let newest_ms = newest.manifest().base_ms;
+    let is_expired = |&Manifest { ref id, base_ms, ref parent, .. }: &Manifest| {
+        (base_ms < newest_ms && clock.age(base_ms) > keep)
+            || (base_ms != newest_ms && parent.is_none() && ages.since_seen(id) > Some(keep))
+    };
+    let expired: BTreeSet<_> =
+        manifests.iter().filter(|it| is_expired(it)).map(|it| it.base_ms).collect();
     ids.retain(|id| match manifests.iter().find(|manifest| manifest.id == *id) {
-        Some(manifest) => manifest.base_ms < expired_ms,
-        // Other directories were not created by a backup.
+        Some(manifest) => expired.contains(&manifest.base_ms),
         None => {
-            id.get(15..17) == Some("Z-")
-                && *id < abandoned
+            ages.of(id) > Some(UNFINISHED_AGE_MAX)
                 && newest.chain.iter().all(|manifest| manifest.id != *id)
         }
     });
@@ -62,8 +113,9 @@ pub async fn prune(
     for id in ids.into_iter().rev() {
         let is_known = manifests.iter().any(|manifest| manifest.id == id);
         // A backup with a damaged manifest gets the full period.
+        let is_earlier = id < manifest::id_prefix(newest_ms) || ages.since_seen(&id).is_some();
         if is_known
-            || id < id_prefix(expired_ms)
+            || (is_earlier && ages.of(&id) > Some(keep))
             || repository.size(&manifest::key(&id)).await?.is_none()
         {
             repository.delete_backup(&id).await?;
@@ -71,6 +123,10 @@ pub async fn prune(
         }
     }
     repository.destroy_deleted_backups().await?;
+    // This follows the deletions, because the destination may have been full.
+    if has_new {
+        repository.put(SEEN, serde_json::to_vec(&ages.seen_ms)?.into()).await?;
+    }
     // Attestations promise the end of every backup, so not even this one is kept.
     let complete = manifests.iter().rfind(|manifest| manifest.missing.is_empty());
     let warning = complete.filter(|_| !newest.manifest().missing.is_empty()).map(|manifest| {

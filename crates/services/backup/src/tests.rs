@@ -191,6 +191,10 @@ async fn trim(store: &Arc<dyn Store>, before: u64) {
     }
 }
 
+fn at(now: Duration) -> compliance::clock::Clock {
+    compliance::clock::Clock::at(now.as_millis() as u64)
+}
+
 #[tokio::test]
 async fn an_incremental_backup_has_only_the_changes_and_restores_everything() {
     let site = Site::used().await;
@@ -333,7 +337,7 @@ async fn a_purge_ends_a_chain_and_pruning_deletes_whole_chains_except_the_newest
         site.repository.put(&format!("backups/{id}/rows-0"), "x".into()).await.unwrap();
     }
     let now = tasks::clock::unix_time();
-    let after = |days: u32| prune(&site.repository, 35 * DAY, now + days * DAY);
+    let after = async |days: u32| prune(&site.repository, 35 * DAY, &at(now + days * DAY)).await;
     assert!(after(1).await.unwrap().deleted.is_empty());
     assert_eq!(after(34).await.unwrap().deleted, [unfinished]);
     let deleted = after(36).await.unwrap().deleted;
@@ -354,9 +358,9 @@ async fn the_expiry_of_the_last_complete_backup_is_announced_and_reported() {
         manifest.write(&site.repository).await.unwrap();
     }
     let now = tasks::clock::unix_time();
-    let warning = prune(&site.repository, DAY, now).await.unwrap().warning.unwrap();
+    let warning = prune(&site.repository, DAY, &at(now)).await.unwrap().warning.unwrap();
     assert!(warning.contains(&format!("{}, expires at 2", ids[0])), "{warning}");
-    let pruned = prune(&site.repository, DAY, now + 2 * DAY).await.unwrap();
+    let pruned = prune(&site.repository, DAY, &at(now + 2 * DAY)).await.unwrap();
     assert_eq!(pruned.deleted, ids[..1]);
     assert!(pruned.warning.unwrap().contains("was deleted"));
 }
@@ -376,7 +380,7 @@ async fn backups_of_an_older_format_are_not_read_extended_or_pruned() {
         site.newest().await.err(),
         list(repository).await.err(),
         Box::pin(create(&site.zone, repository, &options, &Settings::new())).await.err(),
-        prune(repository, DAY, tasks::clock::unix_time() + 100 * DAY).await.err(),
+        prune(repository, DAY, &at(tasks::clock::unix_time() + 100 * DAY)).await.err(),
     ];
     for error in errors {
         let error = error.unwrap().to_string();

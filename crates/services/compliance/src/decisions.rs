@@ -31,8 +31,9 @@ use wire::{ErrorCode, RegionId, Subject, TenantId, ZoneId};
 pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
 use crate::backup_owner::Identity;
+use crate::clock::Clock;
 use crate::erasure_queue::{ErasureId, Request};
-use crate::{Shared, clock, ledger_mirror, witness};
+use crate::{Shared, ledger_mirror, witness};
 
 /// Decisions from this long before a backup are examined too, because clocks differ and a backup
 /// may have read a replica that was behind.
@@ -261,10 +262,9 @@ pub(crate) async fn expire(shared: &Shared, tenant: &TenantId) -> Result<(), Ref
     if ledger_mirror::is_registered(&ledger, zone.id).await? {
         return Ok(());
     }
-    let now_ms = clock::confirmed_ms(shared, tenant).await?;
-    let age = |ts_ms: u64| Duration::from_millis(now_ms.saturating_sub(ts_ms));
+    let clock = Clock::of_tenant(shared, tenant).await?;
     let mut keys = ledger.list(&Area::Decisions.of_tenant(zone.id, tenant)).await?;
-    keys.retain(|key| time_of(key).map(age) > Some(zone.backups_kept));
+    keys.retain(|key| time_of(key).map(|ts_ms| clock.age(ts_ms)) > Some(zone.backups_kept));
     if keys.is_empty() || may_have_backup(shared, tenant).await? {
         return Ok(());
     }

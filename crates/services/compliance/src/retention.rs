@@ -1,5 +1,6 @@
 //! A tenant's retention policy: its API, its grace period, and the [sweep] that enforces it.
 
+mod bound;
 mod index;
 mod policy;
 mod sweep;
@@ -19,6 +20,7 @@ pub(crate) use self::index::Indexer;
 use self::policy::Policy;
 pub(crate) use self::sweep::{Expiry, Visits, repeat_expiry};
 use crate::Shared;
+use crate::clock::Clock;
 use crate::jobs::{Job, Outcome};
 
 const TABLE: &str = "retention";
@@ -75,6 +77,30 @@ impl Schedule {
             Some(previous) => self.policy.longest(previous),
             None => self.policy.clone(),
         }
+    }
+
+    /// Like [`Self::in_force`], but the time that the clock has skipped does not end a grace period.
+    fn enforced(&self, clock: &Clock, grace_ms: u64) -> Policy {
+        let age = clock.age(self.effective_ms.saturating_sub(grace_ms));
+        self.in_force(if age.as_millis() < grace_ms.into() { 0 } else { clock.now_ms() })
+    }
+
+    /// Starts the grace period again if it was dated by a clock that was ahead.
+    async fn redate(
+        self,
+        shared: &Shared,
+        tenant: &TenantId,
+        clock: &Clock,
+    ) -> Result<Self, Refusal> {
+        let grace_ms = grace_ms(shared, tenant)?;
+        let start_ms = self.effective_ms.saturating_sub(grace_ms).min(self.requested_ms);
+        if !clock.is_future(start_ms) || (clock.is_behind() && grace_ms > 0) {
+            return Ok(self);
+        }
+        let effective_ms = clock.now_ms() + grace_ms;
+        let redate = |old: Self| if old == self { Self { effective_ms, ..old } } else { old };
+        let table = shared.context.table(tenant, TABLE);
+        Ok(table.update(KEY, |old| Ok(old.map(redate))).await?.unwrap_or_default())
     }
 
     /// Replaces the policy. Repeating a request does not restart the grace period.

@@ -112,7 +112,11 @@ impl Takeout {
     fn has_ended(&self, now_ms: u64) -> bool {
         match &self.phase {
             Phase::Running(_) => false,
-            Phase::Ready(output) => output.kept_until_ms <= now_ms,
+            // One that was dated by a fast clock would otherwise be kept that much longer.
+            Phase::Ready(Output { kept_until_ms, .. }) => {
+                *kept_until_ms <= now_ms
+                    || conversation::dates::is_future(*kept_until_ms, now_ms + KEEP_MS)
+            }
             Phase::Removed => true,
         }
     }

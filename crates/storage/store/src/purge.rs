@@ -209,7 +209,7 @@ impl Filter {
         }
         let entry = self.decode::<DedupeRow>(key, bytes);
         self.has_remains |= entry.is_none();
-        entry.is_none_or(|entry| entry.is_live(self.request.now_ms))
+        entry.is_none_or(|entry| entry.is_live(self.request.expiry_ms))
     }
 
     /// Decrypts and decodes a row.

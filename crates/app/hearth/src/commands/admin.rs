@@ -3,7 +3,6 @@
 
 mod account;
 mod ca;
-mod clock;
 mod erasure;
 mod keys;
 mod purge;
@@ -27,8 +26,6 @@ pub(crate) enum Command {
     Account(account::Command),
     #[command(subcommand)]
     Ca(ca::Command),
-    #[command(subcommand)]
-    Clock(clock::Command),
     #[command(subcommand)]
     Keys(keys::Command),
     Schema(schema_command::Options),
@@ -75,7 +72,6 @@ pub(crate) fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Account(command) => control_api::runtime::block_on(account::run(command)),
         Command::Ca(command) => ca::run(&command),
-        Command::Clock(command) => control_api::runtime::block_on(clock::run(command)),
         Command::Keys(command) => keys::run(&command),
         Command::Schema(options) => schema_command::run(options),
         Command::Encryption(command) => {

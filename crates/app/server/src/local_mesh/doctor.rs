@@ -67,9 +67,6 @@ pub(super) fn run(mesh: &LocalWorld) -> anyhow::Result<Vec<Check>> {
     }
     for zone in &world.zones {
         doctor::check_cold_history(&mut checks, world, zone, open_cold_history(resources, zone));
-        let store = resources.store.store(zone.regions[0]);
-        let time = async move { Ok(doctor::check_time(&*store, zone).await) };
-        checks.add_many("clocks", format!("zone {}", zone.name), "check the store", time);
     }
     if let Some(tls) = resources.tls() {
         if tls.expires_at() == 0 {

@@ -233,11 +233,6 @@ async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Resu
         let hint = "run `hearth admin schema apply`";
         results.push(Check::failed("store", "a schema migration is pending", hint));
     }
-    if let Ok(store) = Box::pin(connection.store()).await {
-        for zone in context.world.zones_of(context.node.region) {
-            results.extend(doctor::check_time(&*store, zone).await);
-        }
-    }
     let hint = "see docs/runbooks/store-clock-skewed.md";
     let clocks = Box::pin(connection.clocks()).await;
     let skewed = clocks.iter().filter_map(Clock::problem);

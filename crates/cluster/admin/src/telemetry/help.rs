@@ -49,7 +49,6 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_claims_skipped_total", Counter, Core, &[], "Shard claims skipped because this core was isolated from the other cores"),
     ("hearth_clock_jumps_total", Counter, All, &[], "Jumps of this machine's wall clock"),
     ("hearth_clock_offset_seconds", Gauge, All, &[], "Offset of this node's wall clock from its peers' clocks; positive if ahead"),
-    ("hearth_clock_unconfirmed", Gauge, Core, &[("zone", Zones)], "Whether the wall clock is too far from the time at which the zone last ran, which stops deletions by age"),
     ("hearth_cold_history_failures_total", Counter, Core, &[], "Failures to read cold history from any region, or to write, repair or purge it"),
     ("hearth_cold_history_moved_rows_total", Counter, Core, &[], "Rows that were deleted from the database because verified objects contain them"),
     ("hearth_cold_history_reads_total", Counter, Core, &[("outcome", Fixed(&["ok", "failed"]))], "Reads of a copy of a cold object, by outcome; `failed` if it is missing, damaged or unreachable"),

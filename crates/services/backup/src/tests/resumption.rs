@@ -80,7 +80,7 @@ async fn the_next_backup_copies_only_what_an_interrupted_one_has_left() {
     assert!(!keys.iter().any(|key| key.contains("/files-")), "{keys:?}");
 
     let later = tasks::clock::unix_time() + 40 * DAY;
-    assert!(prune(&site.repository, 35 * DAY, later).await.unwrap().deleted.is_empty());
+    assert!(prune(&site.repository, 35 * DAY, &at(later)).await.unwrap().deleted.is_empty());
     let restored = site.restored().await;
     restored.assert_frames(SHARD, 14).await;
     restored.assert_frames(REMOTE, 3).await;
@@ -89,7 +89,7 @@ async fn the_next_backup_copies_only_what_an_interrupted_one_has_left() {
 
     trim(&site.zone.raw, 14).await;
     site.back_up().await;
-    assert_eq!(prune(&site.repository, 35 * DAY, later).await.unwrap().deleted.len(), 2);
+    assert_eq!(prune(&site.repository, 35 * DAY, &at(later)).await.unwrap().deleted.len(), 2);
 }
 
 #[tokio::test]

@@ -15,8 +15,8 @@ async fn a_routine_backup_checks_its_own_chain_and_reads_no_older_one() {
     let repository = &site.repository;
     let full = site.back_up().await.backup_id;
     let now = tasks::clock::unix_time();
-    assert!(!has_expired(repository, DAY, now).await.unwrap());
-    assert!(has_expired(repository, DAY, now + DAY).await.unwrap());
+    assert!(!has_expired(repository, DAY, &at(now)).await.unwrap());
+    assert!(has_expired(repository, DAY, &at(now + DAY)).await.unwrap());
 
     // A backup that reads this manifest fails.
     let older = manifest::key("20200101T000000Z-00000000");

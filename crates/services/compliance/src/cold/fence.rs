@@ -57,6 +57,8 @@ pub(super) async fn check_idle(
     let starts = files
         .iter()
         .filter_map(|it| it.location.filename()?.split_once(MARKER)?.1.parse::<u64>().ok());
+    let starts =
+        starts.filter(|ms| !conversation::dates::is_future(*ms, now_ms + MARKER_LIFETIME_MS));
     let end_ms = starts.max().map_or(0, |ms| ms.saturating_add(MARKER_LIFETIME_MS));
     if end_ms <= now_ms {
         return Ok(());

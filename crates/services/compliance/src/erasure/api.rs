@@ -325,6 +325,7 @@ impl Api<'_> {
         if let Some(record) = self.records().get(id).await? {
             return self.view(id, record).await.map(Some);
         }
+        let effective_ms = scheduled.as_ref().map(|it| it.effective_ms(unix_ms()));
         let (state, request) = match scheduled {
             Some(it) if it.is_cancelled() => (ErasureState::Cancelled, Some(it.request)),
             Some(it) => (ErasureState::Pending, Some(it.request)),
@@ -332,7 +333,8 @@ impl Api<'_> {
         };
         let Some(request) = request else { return Ok(None) };
         let erasure = self.view(id, Record::new(&request)).await?;
-        Ok(Some(Erasure { state, waiting_for: Vec::new(), ..erasure }))
+        let effective_ms = effective_ms.unwrap_or(erasure.effective_ms);
+        Ok(Some(Erasure { state, effective_ms, waiting_for: Vec::new(), ..erasure }))
     }
 
     async fn view(&self, id: &ErasureId, record: Record) -> Result<Erasure, Refusal> {

@@ -16,6 +16,7 @@ use super::records::{Records, Step};
 use super::scheduled::{Phase, Scheduled};
 use super::walk::Walk;
 use super::{READS_MAX, job};
+use crate::clock::Clock;
 use crate::erasure_queue::{Buckets, ErasureId, Job, Queue, Request, not_found};
 use crate::jobs::{self, Outcome};
 use crate::{Shared, holds, restores};
@@ -39,9 +40,13 @@ async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     let steps = stream::iter(all).map(|(_, scheduled)| grace.advance(Some(scheduled)));
     let results: Vec<_> = steps.buffer_unordered(READS_MAX).collect().await;
     let waiting = results.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let left_ms =
-        waiting.iter().flatten().map(|it| it.request.effective_ms().checked_sub(unix_ms()));
-    let next_ms = left_ms.map(|ms| ms.unwrap_or(HOLD_POLL_MS)).min();
+    let pause_ms = |it: &Scheduled| {
+        let (now_ms, effective_ms) = (unix_ms(), it.effective_ms(unix_ms()));
+        let may_be_held = effective_ms < now_ms && it.request.erasure_id.is_tenant();
+        // An overdue erasure waits for the time that the clock has skipped.
+        if may_be_held { HOLD_POLL_MS } else { effective_ms.abs_diff(now_ms) }
+    };
+    let next_ms = waiting.iter().flatten().map(pause_ms).min();
     Ok(next_ms.map(|ms| Duration::from_millis(ms).min(SLEEP_MAX)))
 }
 
@@ -105,7 +110,7 @@ impl<'a> Grace<'a> {
             let next = match stored.phase {
                 Phase::Requested { .. } | Phase::Cancelled { .. } => Some(stored),
                 // A tenant's erasure may be overdue because of a legal hold.
-                Phase::Waiting if ts_ms < stored.request.effective_ms() || id.is_tenant() => {
+                Phase::Waiting if id.is_tenant() || !self.is_over(&stored).await? => {
                     self.enter(&stored, Some(Phase::Cancelled { by: by.clone(), ts_ms })).await?
                 }
                 Phase::Waiting | Phase::Due => return Err(too_late()),
@@ -160,6 +165,7 @@ impl<'a> Grace<'a> {
                 let mut stored = stored.filter(|_| !has_started)?;
                 let elapsed_ms = unix_ms().saturating_sub(stored.request.requested_ms);
                 stored.request.delay_ms = elapsed_ms + stored.period_ms;
+                stored.seen_ms = None;
                 // The erasure was not queued, so it has destroyed nothing.
                 if stored.phase == Phase::Due {
                     stored.phase = Phase::Waiting;
@@ -196,6 +202,28 @@ impl<'a> Grace<'a> {
             && !self.has_started(id).await?)
     }
 
+    /// Returns whether a grace period has ended. Records when its start is first seen in the future.
+    #[boxed_async]
+    async fn is_over(&self, scheduled: &Scheduled) -> Result<bool, Refusal> {
+        if scheduled.period_ms == 0 {
+            return Ok(true);
+        }
+        let (start_ms, now_ms) = (scheduled.start_ms(), unix_ms());
+        let is_future = conversation::dates::is_future(start_ms, now_ms);
+        if !is_future && scheduled.seen_ms.is_none() && now_ms < start_ms + scheduled.period_ms {
+            return Ok(false);
+        }
+        let clock = Clock::of_tenant(self.shared, self.tenant).await?;
+        if is_future && scheduled.seen_ms.is_none() {
+            let note = |stored: Option<Scheduled>| {
+                stored.map(|it| Scheduled { seen_ms: it.seen_ms.or(Some(now_ms)), ..it })
+            };
+            self.table.update(&scheduled.request.erasure_id, note).await?;
+        }
+        let mut starts = scheduled.seen_ms.into_iter().chain([start_ms]);
+        Ok(starts.any(|ms| clock.age(ms) >= Duration::from_millis(scheduled.period_ms)))
+    }
+
     /// Does all the work that an entry needs now. Returns it if it is then waiting.
     #[boxed_async]
     async fn advance(&self, entry: Option<Scheduled>) -> Result<Option<Scheduled>, Refusal> {
@@ -212,13 +240,9 @@ impl<'a> Grace<'a> {
                     self.record(request.requested_ms, decision).await?;
                     Some(Phase::Waiting)
                 }
-                Phase::Waiting if unix_ms() < request.effective_ms() => return Ok(Some(scheduled)),
+                Phase::Waiting if !self.is_over(&scheduled).await? => return Ok(Some(scheduled)),
                 Phase::Waiting | Phase::Due if is_held => return Ok(Some(scheduled)),
-                Phase::Waiting if request.delay_ms == 0 => Some(Phase::Due),
-                Phase::Waiting => {
-                    let now_ms = crate::clock::confirmed_ms(self.shared, self.tenant).await?;
-                    Some(if now_ms < request.effective_ms() { Phase::Waiting } else { Phase::Due })
-                }
+                Phase::Waiting => Some(Phase::Due),
                 Phase::Due => self.start(&scheduled).await.map(|()| None)?,
                 Phase::Cancelled { by, ts_ms } => {
                     self.record(ts_ms, Decision::Cancellation { erasure_id: id.to_string() })

@@ -241,7 +241,7 @@ impl Run<'_> {
         self.records.unpurged().update(id, |_| Some(())).await?;
         let hide = |record: &mut Record| {
             record.counts = record.counts.max(self.job.progress.counts);
-            record.hidden_ms.get_or_insert(now_ms.max(record.requested_ms));
+            record.hidden_ms.get_or_insert(conversation::dates::after(record.requested_ms, now_ms));
         };
         let hidden_ms = self.records.update(id, hide).await?.hidden_ms.unwrap_or(now_ms);
         let written =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conversation::dates;
 use serde::{Deserialize, Serialize};
 use service::erasure_grace::TABLE;
 use wire::command::{Answer, Query, Refusal};
@@ -20,6 +21,9 @@ pub(super) struct Scheduled {
     pub(super) phase: Phase,
     /// The length of the grace period, which a restore starts again.
     pub(super) period_ms: u64,
+    /// When the start of the grace period was found to be in the future. It also counts from then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) seen_ms: Option<u64>,
 }
 
 /// A compare-and-swap on the phase decides between a cancellation and the start of the erasure.
@@ -42,7 +46,17 @@ pub(super) enum Phase {
 
 impl Scheduled {
     pub(super) fn new(request: Request, user: Option<UserId>, phase: Phase) -> Self {
-        Self { period_ms: request.delay_ms, request, user, phase }
+        Self { period_ms: request.delay_ms, request, user, phase, seen_ms: None }
+    }
+
+    pub(super) fn start_ms(&self) -> u64 {
+        self.request.effective_ms().saturating_sub(self.period_ms)
+    }
+
+    /// Returns the end of the grace period by the wall clock.
+    pub(super) fn effective_ms(&self, now_ms: u64) -> u64 {
+        let seen_ms = self.seen_ms.filter(|_| dates::is_future(self.start_ms(), now_ms));
+        seen_ms.map_or(self.request.effective_ms(), |ms| ms + self.period_ms)
     }
 
     pub(super) fn table(shared: &Shared, tenant: &TenantId) -> Buckets<Self> {

@@ -41,6 +41,7 @@ pub(super) async fn finish_other_erasures(walk: Walk<'_>) -> Result<(), Blocked>
         let mut stored = stored?;
         let elapsed_ms = now_ms.saturating_sub(stored.request.requested_ms).max(1);
         stored.request.delay_ms = stored.request.delay_ms.min(elapsed_ms);
+        stored.period_ms = 0;
         Some(stored)
     };
     for (id, _) in &scheduled {

@@ -207,7 +207,11 @@ impl Copier {
         let entry = match known {
             Some(entry) => entry,
             // The frames after this one may contain text that was deleted before the hold.
-            None if change.ts_ms < hold.placed_ms => snapshot::entry_at_head(shared, id).await?,
+            None if change.ts_ms < hold.placed_ms
+                && !conversation::dates::is_future(hold.placed_ms, tasks::clock::unix_ms()) =>
+            {
+                snapshot::entry_at_head(shared, id).await?
+            }
             None => Entry {
                 since: StreamPosition { epoch: change.epoch, ver: change.ver - 1 },
                 snapshot_after: (change.ver > 1).then_some(0),

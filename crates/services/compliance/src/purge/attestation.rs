@@ -58,7 +58,7 @@ pub(super) async fn sign(
         if hidden.attested.contains(&region) || !batch.ids.contains(&hidden.id.to_string()) {
             continue;
         }
-        let purged_ms = unix_ms().max(hidden.hidden_ms);
+        let purged_ms = conversation::dates::after(hidden.hidden_ms, unix_ms());
         let mut claims = json!({
             "tenant": tenant,
             "erasure_id": hidden.id,

@@ -41,7 +41,7 @@ pub(super) async fn watch(shared: Arc<Shared>, zone: Zone) {
 }
 
 async fn publish(shared: &Shared, zone: &Zone) -> Result<(), StoreError> {
-    let recorded = read(shared, zone).await?;
+    let recorded = read(shared, zone).await?.map(|at| at.slot.0);
     // The first period of a zone begins with its first start.
     let seconds = recorded.unwrap_or(unix_ms() / 1000);
     if recorded.is_none() {
@@ -52,13 +52,14 @@ async fn publish(shared: &Shared, zone: &Zone) -> Result<(), StoreError> {
     Ok(())
 }
 
-async fn read(shared: &Shared, zone: &Zone) -> Result<Option<u64>, StoreError> {
-    let mark =
-        shared.context.store.mark(status_shard(zone), &Mark::Consumer(COMPLETE.into())).await?;
-    Ok(mark.map(|at| at.slot.0))
+async fn read(shared: &Shared, zone: &Zone) -> Result<Option<Position>, StoreError> {
+    shared.context.store.mark(status_shard(zone), &Mark::Consumer(COMPLETE.into())).await
 }
 
 async fn write(shared: &Shared, zone: &Zone, seconds: u64) -> Result<(), StoreError> {
-    let at = Position { epoch: Epoch(0), slot: Slot(seconds) };
+    // A mark falls only with a new epoch, and a future date would silence the alert for late purges.
+    let last = read(shared, zone).await?.unwrap_or_default();
+    let is_future = conversation::dates::is_future(last.slot.0 * 1_000, unix_ms());
+    let at = Position { epoch: Epoch(last.epoch.0 + u64::from(is_future)), slot: Slot(seconds) };
     shared.context.store.write_mark(status_shard(zone), &Mark::Consumer(COMPLETE.into()), at).await
 }

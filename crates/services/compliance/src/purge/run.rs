@@ -32,6 +32,7 @@ use wire::{ErrorCode, RegionId, TenantId};
 use super::attestation::{self, Batches};
 use super::logs::{Keep, Logs};
 use super::{call_in, last_success, tenants, uncompacted};
+use crate::clock::Clock;
 use crate::cold::ColdHistory;
 use crate::{Shared, scrubber};
 
@@ -149,7 +150,10 @@ impl<'a> Run<'a> {
         self.step("scrubbing", || scrubber::flush(shared, zone)).await;
         let (logs, has_all_logs) = self.settle_logs(keep).await;
         Box::pin(self.maintain_cold_history(&logs)).await;
-        match shared.context.store.purge(&Purge::new(zone, logs, has_all_logs, unix_ms())).await {
+        let mut request = Purge::new(zone, logs, has_all_logs, unix_ms());
+        let clock = Box::pin(Clock::read(&*shared.context.store, self.zone)).await;
+        request.expiry_ms = clock.map_or(0, |clock| clock.earliest_ms());
+        match shared.context.store.purge(&request).await {
             Ok(outcome) => {
                 self.clean.retain(|region| outcome.purged.contains(region));
                 self.commands = outcome.commands;

@@ -19,7 +19,6 @@ use topology::world::Zone;
 use super::run::Run;
 use super::{call_in, last_success, tenants};
 use crate::Shared;
-use crate::clock::Reading;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Even an incomplete purge rewrites the store, so retries become rare.
@@ -134,11 +133,6 @@ async fn purge(shared: &Arc<Shared>, zone: &Zone, interval_ms: u64) -> Option<u6
         && first.node != shared.context.node.to_string()
     {
         return first.last_ms.filter(|&last_ms| !is_due(last_ms, unix_ms(), interval_ms));
-    }
-    // A purge trims logs by their age, and signs its time.
-    let reading = Reading::take(&*shared.context.store, zone).await;
-    if reading.is_ok_and(|it| it.confirmed_ms().is_err()) {
-        return None;
     }
     let _running = shared.purges.running.lock().await;
     let started_ms = unix_ms();

@@ -20,12 +20,14 @@ use wire::{
     ConversationId, Durability, Epoch, ErrorCode, Part, Position, ShardId, TenantId, UserId,
 };
 
+use super::bound::Bound;
 use super::index::{self, Slice};
 use super::{Policy, Schedule};
+use crate::clock::Clock;
 use crate::jobs::{self, Outcome};
 use crate::mutants;
 use crate::zone_scan::unreadable;
-use crate::{Shared, clock, holds, restores};
+use crate::{Shared, holds, restores};
 
 /// Maximum number of conversations that are swept concurrently.
 const CONCURRENCY: usize = 32;
@@ -39,6 +41,8 @@ const BATCH_FILES: usize = 256;
 const OWNER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum delay before a sweep that skipped conversations is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
+/// A clock counts as behind for at most this long, so no longer period can end meanwhile.
+const SHORT_PERIOD_S: u64 = 86_400;
 
 /// Limits the conversations that a node sweeps concurrently. Further ones wait, and tenants take
 /// turns.
@@ -59,14 +63,16 @@ pub(super) async fn run(shared: Arc<Shared>, slice: Slice) -> Outcome {
     if !schedule.has_limit() {
         return Ok(None);
     }
-    let now_ms = unix_ms();
-    let policy = schedule.in_force(now_ms);
+    let clock = Clock::of_tenant(&shared, &tenant).await?;
+    let schedule = Box::pin(schedule.redate(&shared, &tenant, &clock)).await?;
+    let policy = schedule.enforced(&clock, super::grace_ms(&shared, &tenant)?);
     let is_indexed = !policy.keeps_unlisted();
     let has_lost_rows = is_restored && has_lost_rows(&shared, &tenant).await?;
     let sweep = Sweep {
         shared: &shared,
         tenant,
         policy,
+        clock,
         is_indexed,
         has_lost_rows,
         repeated: None,
@@ -88,7 +94,7 @@ pub(super) async fn run(shared: Arc<Shared>, slice: Slice) -> Outcome {
     // The other half of `sweep_s` is the time that a sweep may take.
     let interval = Duration::from_secs(tenancy.sweep_s.into()) / 2;
     let mut delay = interval.saturating_sub(started.elapsed()).max(interval / 4);
-    if now_ms < schedule.effective_ms {
+    if sweep.clock.now_ms() < schedule.effective_ms {
         delay = delay.min(Duration::from_millis(schedule.effective_ms.saturating_sub(unix_ms())));
     }
     if let Some(error) = failure {
@@ -123,6 +129,7 @@ pub(crate) async fn repeat_expiry(
         shared,
         tenant: tenant.clone(),
         policy,
+        clock: Clock::at(expiry.ts_ms),
         is_indexed: false,
         has_lost_rows: has_lost_rows(shared, tenant).await?,
         repeated: Some(expiry),
@@ -141,6 +148,8 @@ struct Sweep<'a> {
     tenant: TenantId,
     /// The policy that was in force at the start.
     policy: Policy,
+    /// The clock at the start, or at the time of the expiry that is repeated.
+    clock: Clock,
     /// Whether the conversations come from the index, so that their tenant is known.
     is_indexed: bool,
     /// Whether a missing message may be lost, and not merely late.
@@ -158,6 +167,8 @@ struct Batch {
     /// The seq after the last message.
     end_seq: u64,
     last: Option<Recorded>,
+    /// The date by which the last message is due.
+    last_ms: u64,
     files: BTreeSet<String>,
     is_full: bool,
 }
@@ -209,11 +220,11 @@ impl Sweep<'_> {
         Ok(if let Answer::Ack(ack) = answer { ack.seq } else { stored })
     }
 
-    /// Reads the expiring messages that start at `from`. Timestamps never decrease, so they end at
-    /// the first message that is kept.
+    /// Reads the expiring messages that start at `from`. They end at the first message that is
+    /// kept.
     async fn collect(&self, id: ConversationId, from: u64, floor: u64) -> Result<Batch, Refusal> {
         let mut batch = Batch { end_seq: from, ..Batch::default() };
-        let (mut next_seq, mut count) = (from, PAGE_MIN);
+        let (mut next_seq, mut count, mut bound) = (from, PAGE_MIN, Bound::default());
         loop {
             let to = next_seq + count - 1;
             let page = self.shared.context.store.messages(id, next_seq, to).await;
@@ -221,14 +232,22 @@ impl Sweep<'_> {
                 let Some(message) = change.event.message().filter(|it| it.seq == next_seq) else {
                     break;
                 };
-                if next_seq >= floor && !self.covers(next_seq, &change) {
+                let mut sent_ms = change.ts_ms;
+                if self.needs_bound(&change) {
+                    if next_seq >= bound.end_seq {
+                        let Self { shared, tenant, clock, .. } = self;
+                        bound = Box::pin(Bound::find(shared, tenant, clock, id, next_seq)).await?;
+                    }
+                    sent_ms = bound.sent_ms;
+                }
+                if next_seq >= floor && !self.covers(next_seq, &change, sent_ms) {
                     return Ok(batch);
                 }
                 let attachments = message.draft.attachments.iter();
                 batch.files.extend(attachments.map(|it| it.media_id.to_string()));
                 batch.first_ver.get_or_insert(change.ver);
                 next_seq += 1;
-                (batch.end_seq, batch.last) = (next_seq, Some(change));
+                (batch.end_seq, batch.last, batch.last_ms) = (next_seq, Some(change), sent_ms);
                 if batch.files.len() >= BATCH_FILES || batch.end_seq - from >= BATCH_MESSAGES {
                     return Ok(Batch { is_full: true, ..batch });
                 }
@@ -258,7 +277,8 @@ impl Sweep<'_> {
         }
         let store = &self.shared.context.store;
         let next = next_message(&**store, id, seq).await.map_err(unreadable)?;
-        let Some((next_seq, next)) = next.filter(|(seq, sent)| self.covers(*seq, sent)) else {
+        let Some((next_seq, next)) = next.filter(|(seq, sent)| self.covers(*seq, sent, sent.ts_ms))
+        else {
             return Ok(None);
         };
         // Accepting a loss replaces the changes of the lost messages. A late row still has its own.
@@ -275,12 +295,30 @@ impl Sweep<'_> {
         Ok(Some(next_seq))
     }
 
-    fn covers(&self, seq: u64, sent: &Recorded) -> bool {
-        let Some(Expiry { first_seq, epoch, ts_ms }) = self.repeated else {
-            return is_due(&self.policy, sent, unix_ms());
+    /// Returns whether a message has a future date that may keep it too long. A clock that is behind
+    /// makes that true of every conversation, so only short periods are worth the search then.
+    fn needs_bound(&self, sent: &Recorded) -> bool {
+        let is_urgent = |keep_s| !self.clock.is_behind() || keep_s <= SHORT_PERIOD_S;
+        self.clock.is_future(sent.ts_ms)
+            && self.repeated.is_none()
+            && self.policy.period_of(sent.conversation).is_some_and(is_urgent)
+    }
+
+    fn covers(&self, seq: u64, sent: &Recorded, sent_ms: u64) -> bool {
+        let id = sent.conversation;
+        let Some(Expiry { first_seq, epoch, .. }) = self.repeated else {
+            return self.is_due(&self.policy, id, sent_ms);
         };
+        // The expiry has already found a future date to be wrong.
+        let sent_ms = if self.clock.is_future(sent_ms) { 0 } else { sent_ms };
         // A later era reuses the `seq` numbers.
-        seq < first_seq && sent.epoch <= epoch && is_due(&self.policy, sent, ts_ms)
+        seq < first_seq && sent.epoch <= epoch && self.is_due(&self.policy, id, sent_ms)
+    }
+
+    fn is_due(&self, policy: &Policy, id: ConversationId, sent_ms: u64) -> bool {
+        policy
+            .period_of(id)
+            .is_some_and(|keep_s| self.clock.age(sent_ms) > Duration::from_secs(keep_s))
     }
 
     async fn expire(&self, id: ConversationId, batch: &Batch, floor: u64) -> Result<(), Refusal> {
@@ -298,8 +336,8 @@ impl Sweep<'_> {
             return Err(postponed("a legal hold is being placed"));
         }
         if batch.end_seq > floor && self.repeated.is_none() {
-            let now_ms = Box::pin(clock::confirmed_ms(shared, tenant)).await?;
-            if !is_due(&schedule.in_force(now_ms), last, now_ms) {
+            let policy = schedule.enforced(&self.clock, super::grace_ms(shared, tenant)?);
+            if !self.is_due(&policy, id, batch.last_ms) {
                 return Err(postponed("the policy has changed"));
             }
         }
@@ -370,11 +408,6 @@ async fn next_message(
 
 fn dry_run(last_stamp: Position) -> MeshCommand {
     MeshCommand::Expire { first_seq: 0, detached: Vec::new(), after_ver: 0, last_stamp }
-}
-
-fn is_due(policy: &Policy, sent: &Recorded, now_ms: u64) -> bool {
-    let age_ms = now_ms.saturating_sub(sent.ts_ms);
-    policy.period_of(sent.conversation).is_some_and(|keep_s| age_ms > keep_s * 1_000)
 }
 
 fn postponed(reason: &str) -> Refusal {

@@ -148,6 +148,7 @@ async fn claim_day(
     }
     let claim = |latest: Option<(String, u64)>| {
         let other = latest.filter(|(latest, _)| latest != id && Some(latest) != failed.as_ref());
+        let other = other.filter(|(_, at_ms)| !conversation::dates::is_future(*at_ms, now_ms));
         match other.and_then(|(_, at_ms)| (at_ms + DAY_MS).checked_sub(now_ms)) {
             None => Ok(Some((id.to_owned(), now_ms))),
             retry_after_ms => Err(Refusal {

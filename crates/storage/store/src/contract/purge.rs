@@ -21,15 +21,24 @@ pub struct Purge {
     pub(crate) has_all_logs: bool,
     /// The current time, in milliseconds since the Unix epoch.
     pub now_ms: u64,
+    /// The time by which dedupe rows have expired. It lags after a jump of the clock.
+    pub expiry_ms: u64,
     pub(crate) decrypt: Decrypt,
 }
 
 impl Purge {
     /// Creates a request. Removals are dropped only if `logs` has every shard of the zone, because
-    /// a conversation may have been in any of them. `now_ms` determines which dedupe rows expired.
+    /// a conversation may have been in any of them.
     #[must_use]
     pub fn new(zone: ZoneId, logs: Vec<SettledLog>, has_all_logs: bool, now_ms: u64) -> Self {
-        Self { zone, logs, has_all_logs, now_ms, decrypt: Arc::new(|_, value| Some(value)) }
+        Self {
+            zone,
+            logs,
+            has_all_logs,
+            now_ms,
+            expiry_ms: now_ms,
+            decrypt: Arc::new(|_, value| Some(value)),
+        }
     }
 }
 

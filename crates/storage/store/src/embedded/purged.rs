@@ -87,7 +87,7 @@ impl Purged {
         (filter.drops_removals && !filter.has_remains).then_some(Self {
             zone: filter.request.zone,
             as_of,
-            rewritten_ms: Some(filter.request.now_ms),
+            rewritten_ms: Some(filter.request.expiry_ms),
             epochs: None,
         })
     }
@@ -107,8 +107,7 @@ impl Purged {
     /// Returns a current record if there is still nothing to remove.
     pub(super) fn renew(engine: &Engine, filter: &Filter) -> Option<Self> {
         let last = Self::load(engine, filter.request.zone).filter(|_| filter.drops_removals)?;
-        if last.rewritten_ms.is_some_and(|ms| filter.request.now_ms.saturating_sub(ms) > DEDUPE_MS)
-        {
+        if last.rewritten_ms.is_some_and(|ms| filter.request.expiry_ms.abs_diff(ms) > DEDUPE_MS) {
             return None;
         }
         let now = last.advance(engine, filter)?;
