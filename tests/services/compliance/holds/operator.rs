@@ -1,9 +1,9 @@
 //! A randomised operator. Each seed is a sequence of backups, restores, edits of the world, damaged
 //! and replaced folders, cold history, holds, retention, erasures, purges, region kills, jumps of
-//! the clock and full disks. After every step, the mesh is compared with a model of what must exist and what must be gone.
+//! the clock, long downtimes and full disks. After every step, the mesh is compared with a model of
+//! what must exist and what must be gone.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
 use hearth_stories::disk::SmallDisk;
@@ -27,6 +27,10 @@ const CONTROL: &str = "zq-control";
 /// The text of the messages that fill a bucket.
 const FILLER: &str = "filler";
 const DISK_MIB: usize = 1_000;
+const SIGN_OUT: &str = "/v1/users/me/sign-out";
+const PASSWORD: &str = "a lantern by the window";
+/// The lengths of downtimes and the errors of clocks.
+const JUMPS_H: [i64; 5] = [1, 10, 64, 24 * 40, 24 * 365];
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -45,11 +49,12 @@ enum Step {
     Purge,
     KillRegion,
     JumpClock,
+    Downtime,
     FillDisk,
 }
 
 /// A seed shuffles these steps.
-const STEPS: [Step; 20] = [
+const STEPS: [Step; 21] = [
     Step::Archive,
     Step::Delete,
     Step::Delete,
@@ -69,6 +74,7 @@ const STEPS: [Step; 20] = [
     Step::Purge,
     Step::KillRegion,
     Step::JumpClock,
+    Step::Downtime,
     Step::FillDisk,
 ];
 
@@ -95,8 +101,6 @@ struct Model {
     /// The groups whose messages expire after a second. They get no new ones.
     expiring: BTreeSet<String>,
     deleted: BTreeSet<Message>,
-    /// Whether the direct conversations have them, so that they never become cold history.
-    has_future_dates: bool,
 }
 
 struct Operator {
@@ -109,12 +113,15 @@ struct Operator {
     /// Each user's group and direct conversation with the officer.
     conversations: BTreeMap<&'static str, [String; 2]>,
     model: Model,
+    /// The sum of the downtimes, by which the correct time is ahead of this process.
+    downtime_h: i64,
 }
 
 impl Operator {
     async fn new(seed: u64, disk: (SmallDisk, TempDir)) -> Self {
         let keys = "[[tenant]]\nretention_grace_s = 0\nsweep_s = 1\n";
         let world = with_cold_history(&small_world()).replacen("[[tenant]]\n", keys, 1);
+        let world = world.replace("name = \"demo-eu\"\n", "name = \"demo-eu\"\naccounts = true\n");
         let dir = tempfile::tempdir_in(disk.1.path()).unwrap();
         fs::write(dir.path().join("world.toml"), world).unwrap();
         let mut operator = Self {
@@ -124,7 +131,12 @@ impl Operator {
             shelf: tempfile::tempdir().unwrap(),
             conversations: BTreeMap::new(),
             model: Model::default(),
+            downtime_h: 0,
         };
+        let admin = operator.account_admin();
+        let code = &admin.request_ok("POST", "/v1/invitations", json!({})).await["code"];
+        let account = json!({"code": code, "username": "dora", "password": PASSWORD});
+        admin.request_ok("POST", "/v1/accounts", account).await;
         let officer = operator.officer();
         for user in USERS {
             let group = officer.create_group(json!({"name": CONTROL, "members": [user]})).await;
@@ -144,19 +156,18 @@ impl Operator {
         User::with_roles(&self.mesh, "demo", "olga", &["tenant_admin", "compliance"])
     }
 
+    fn account_admin(&self) -> User {
+        User::with_roles(&self.mesh, "demo-eu", "olga", &["tenant_admin"])
+    }
+
     fn remaining_users(&self) -> Vec<&'static str> {
         USERS.into_iter().filter(|user| !self.model.erased.contains_key(user)).collect()
     }
 
     async fn send(&mut self) {
-        self.send_in(0..2).await;
-    }
-
-    /// Sends in these of each user's conversations.
-    async fn send_in(&mut self, range: Range<usize>) {
         for sender in self.remaining_users() {
             let (user, model) = (User::new(&self.mesh, EU, "demo", sender), &mut self.model);
-            let ids = &self.conversations[sender][range.clone()];
+            let ids = &self.conversations[sender];
             for id in ids.iter().filter(|id| !model.expiring.contains(*id)) {
                 let body = format!("text-of-{sender}-{}.", model.issued.len());
                 let ack = user.send_fields(id, json!({"body": body})).await;
@@ -221,22 +232,113 @@ impl Operator {
                 self.mesh.run_ok(&["region", "restore", region]);
             }
             Step::JumpClock => {
-                let offset = ["+1d", "+365d", "-1d"].choose(&mut self.rng).unwrap();
-                self.mesh.restart_with_clock(offset);
-                // A message with a future date would delay the expiry of its group (known issue 430).
-                self.send_in(1..2).await;
-                self.model.has_future_dates = offset.starts_with('+');
-                self.back_up();
-                self.mesh.restart_with_clock("+0");
+                let sign = [1, 1, -1].choose(&mut self.rng).unwrap();
+                let error_h = sign * JUMPS_H.choose(&mut self.rng).unwrap();
+                Box::pin(self.change_clock(error_h, 0)).await;
+            }
+            Step::Downtime => {
+                let downtime_h = *JUMPS_H.choose(&mut self.rng).unwrap();
+                Box::pin(self.change_clock(0, downtime_h)).await;
             }
             Step::FillDisk => self.delete_on_full_disk(user).await,
+        }
+    }
+
+    /// Uses the mesh with this error of its clock, and restarts it with the correct time after a
+    /// downtime. Deletions must then resume, and revocations must hold.
+    async fn change_clock(&mut self, error_h: i64, downtime_h: i64) {
+        println!("the clock is off by {error_h} h, and the mesh is then down for {downtime_h} h");
+        let mut revoked = vec![self.sign_in("tablet").await];
+        let provider_token = self.guest();
+        self.mesh.restart_with_clock(&format!("{:+}h", self.downtime_h + error_h));
+        self.send().await;
+        let probe = self.officer().group(&[]).await;
+        self.officer().send(&probe, "probe").await;
+        assert_eq!(self.guest().status("POST", SIGN_OUT, Value::Null).await, 204);
+        revoked.push(self.sign_in("tablet").await);
+        self.revoke("tablet").await;
+        let early = self.sign_in("pc").await;
+        self.back_up();
+        self.downtime_h += downtime_h;
+        self.mesh.restart_with_clock(&format!("{:+}h", self.downtime_h));
+
+        self.assert_ended(&revoked).await;
+        let logins = [early, self.sign_in("pc").await];
+        self.revoke("pc").await;
+        self.assert_ended(&logins).await;
+        let guest = eventually("a provider's new token to work", || async {
+            let guest = self.guest();
+            (guest.status("GET", "/v1/inbox", Value::Null).await == 200).then_some(guest)
+        })
+        .await;
+        // A provider's token has only its `iat`, so a revocation by a slow clock must be repeated.
+        if error_h >= 0 {
+            until_revoked(&provider_token.in_region(&self.mesh, EU)).await;
+        }
+        assert_eq!(guest.status("POST", SIGN_OUT, Value::Null).await, 204);
+        until_revoked(&guest).await;
+        until_revoked(&provider_token.in_region(&self.mesh, EU)).await;
+        self.assert_deletions_resume(&probe).await;
+    }
+
+    async fn assert_deletions_resume(&mut self, probe: &String) {
+        let officer = self.officer();
+        let expiring = self.model.expiring.iter().chain([probe]);
+        let periods: BTreeMap<_, _> = expiring.map(|id| (id, 1)).collect();
+        let policy = json!({"keep_s": null, "conversations": periods});
+        officer.request_ok("PUT", "/v1/retention", policy).await;
+        let is_empty = || async { bodies(&officer, probe).await.is_empty().then_some(()) };
+        eventually("retention to resume", is_empty).await;
+        let erasure = request(&officer, json!({"conversation_id": probe})).await;
+        until_state(&officer, &erasure, "hidden").await;
+        self.mesh.run_ok(&["backup", "create", "--full", "--to", &self.backups()]);
+        self.mesh.run_ok(&["backup", "prune", "--from", &self.backups(), "--keep-days", "0"]);
+        let kept = fs::read_dir(self.shelf.path().join("backups/global/backups")).unwrap();
+        assert_eq!(kept.count(), 1);
+        self.back_up();
+    }
+
+    /// Returns a user of an identity provider, with a new token.
+    fn guest(&self) -> User {
+        User::new(&self.mesh, EU, "demo", "guest")
+    }
+
+    fn user_of(&self, login: &Value) -> User {
+        User::with_token(self.mesh.edge(EU), text(&login["token"]))
+    }
+
+    async fn sign_in(&self, device: &str) -> Value {
+        let login = json!({
+            "tenant": "demo-eu", "username": "dora", "password": PASSWORD, "device_id": device,
+        });
+        let login = self.account_admin().request_ok("POST", "/v1/login", login).await;
+        self.user_of(&login).get("/v1/inbox").await;
+        login
+    }
+
+    /// Ends the logins of a device, by its removal or by a sign-out.
+    async fn revoke(&mut self, device: &str) {
+        let (user, removal) =
+            (self.user_of(&self.sign_in("desk").await), format!("/v1/devices/{device}"));
+        let revocations = [("POST", SIGN_OUT), ("DELETE", removal.as_str())];
+        let (method, path) = *revocations.choose(&mut self.rng).unwrap();
+        assert_eq!(user.status(method, path, Value::Null).await, 204);
+    }
+
+    async fn assert_ended(&self, logins: &[Value]) {
+        for login in logins {
+            until_revoked(&self.user_of(login)).await;
+            let refresh = json!({"refresh_token": login["refresh_token"]});
+            assert_eq!(
+                self.account_admin().status("POST", "/v1/login/refresh", refresh).await,
+                401
+            );
         }
     }
 
     /// Moves the messages in one of the user's conversations to cold history.
     async fn archive(&mut self, user: &str) {
         let mut ids = self.conversations[user].to_vec();
-        ids.truncate(if self.model.has_future_dates { 1 } else { 2 });
         ids.retain(|id| !self.model.expiring.contains(id));
         let Some(id) = ids.choose(&mut self.rng) else { return };
         fill(&self.officer(), id, &vec![FILLER; MESSAGES]).await;
@@ -272,7 +374,8 @@ impl Operator {
     }
 
     fn back_up(&mut self) {
-        self.mesh.run_ok(&["backup", "create", "--to", &self.backups()]);
+        let output = self.mesh.run_ok(&["backup", "create", "--json", "--to", &self.backups()]);
+        assert!(!output.contains("prune_error"), "{output}");
         self.model.backed_up = self.model.issued.values().cloned().collect();
     }
 
@@ -369,6 +472,13 @@ impl Operator {
             }
         }
     }
+}
+
+async fn until_revoked(user: &User) {
+    eventually("a token to be rejected", || async {
+        [401, 403].contains(&user.status("GET", "/v1/inbox", Value::Null).await).then_some(())
+    })
+    .await;
 }
 
 async fn bodies(reader: &User, conversation: &str) -> BTreeSet<String> {
