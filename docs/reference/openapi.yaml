@@ -391,13 +391,43 @@ paths:
       operationId: revokeListedInvite
       tags: [conversations]
       summary: Revoke a listed invite link
-      description: Allowed for admins, owners and the link's creator.
+      description: Allowed for admins, owners, tenant admins and the link's creator.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/InviteId"
         - $ref: "#/components/parameters/HearthUser"
       responses:
         "204": { description: The invite link was revoked. }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/groups/{id}/invites/{invite_id}/resume:
+    post:
+      operationId: resumeInvite
+      tags: [conversations]
+      summary: Resume a paused invite link
+      description: Allowed for admins, owners and tenant admins. It is a `conflict` while the link's creator cannot use their account.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - $ref: "#/components/parameters/InviteId"
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "204": { description: The invite link works again. }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/paused-invites:
+    get:
+      operationId: listPausedInvites
+      tags: [conversations]
+      summary: List the tenant's paused invite links
+      description: Requires the `tenant_admin` role, which can also resume or revoke them.
+      parameters:
+        - { name: limit, in: query, description: The number of conversations that a page examines., schema: { type: integer, format: int64, minimum: 1, maximum: 1000, default: 1000 } }
+        - { name: cursor, in: query, schema: { type: string } }
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "200":
+          description: The links, without their codes.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/PausedInvitesResponse" }
         default: { $ref: "#/components/responses/Problem" }
   /v1/invites/{code}:
     get:
@@ -1767,6 +1797,7 @@ paths:
       operationId: resumeHook
       tags: [hooks]
       summary: Resume a paused incoming webhook
+      description: If it cannot run for its creator, the caller takes it over.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - { name: hook_id, in: path, required: true, schema: { type: string, minLength: 1 } }
@@ -1936,7 +1967,8 @@ paths:
     post:
       operationId: resumeSubscription
       tags: [hooks]
-      summary: Resume an outgoing webhook after the token that created it was revoked
+      summary: Resume a paused outgoing webhook
+      description: If it cannot run for its creator, the caller takes it over, and must be allowed to create it.
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
         - $ref: "#/components/parameters/HearthUser"
@@ -2027,7 +2059,7 @@ paths:
       operationId: resumeBot
       tags: [hooks]
       summary: Resume a paused bot
-      description: Requires the `tenant_admin` role.
+      description: Requires the `tenant_admin` role. The caller becomes its creator.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
         - $ref: "#/components/parameters/HearthUser"
@@ -2129,6 +2161,19 @@ paths:
             application/json:
               schema: { $ref: "#/components/schemas/AccountCode" }
         default: { $ref: "#/components/responses/Problem" }
+  /v1/accounts/{user}/reset/resume:
+    post:
+      operationId: resumeResetCode
+      tags: [accounts]
+      summary: Resume a paused password reset code
+      description: Requires the `tenant_admin` role.
+      parameters:
+        - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - $ref: "#/components/parameters/HearthUser"
+      responses:
+        "204":
+          description: The code works again.
+        default: { $ref: "#/components/responses/Problem" }
   /v1/accounts/me/password:
     put:
       operationId: changePassword
@@ -2202,7 +2247,7 @@ paths:
       operationId: refreshLogin
       tags: [accounts]
       summary: Replace the tokens of a login
-      description: A login that has ended is `unauthenticated`. If it was revoked, `WWW-Authenticate` has `error="signed_out"`.
+      description: A login that has ended is `unauthenticated`. If its device was signed out or removed, even later, `WWW-Authenticate` has `error="signed_out"`, and the device should delete its data.
       security: []
       requestBody:
         required: true

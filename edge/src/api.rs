@@ -50,6 +50,7 @@ use axum::routing::{delete, get, patch, post, put};
 use axum::{Extension, Router};
 use http::StatusCode;
 use wire::ErrorCode;
+use wire::service::STORED_LISTS;
 
 use crate::app_audit::AuditsInBackground;
 use crate::extract::acting::NeedsDevice;
@@ -87,6 +88,11 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
             get(invites::list).post(invites::create).delete(invites::revoke_all),
         )
         .route("/v1/groups/{id}/invites/{invite_id}", delete(invites::revoke_listed))
+        .route(
+            "/v1/groups/{id}/invites/{invite_id}/resume",
+            post(forward::forward(STORED_LISTS, "resume_invite")),
+        )
+        .route("/v1/paused-invites", get(forward::forward(STORED_LISTS, "paused_invites")))
         .route(
             "/v1/invites/{code}",
             get(invites::preview).post(invites::join).delete(invites::revoke),

@@ -24,6 +24,7 @@ use conversation::rights::{self, Action};
 use futures_util::future::join;
 use tokio::time::Instant;
 use wire::command::{Actor, Refusal, UserCommand};
+use wire::revocation::ISSUED_HEADER;
 use wire::service::PolledList;
 use wire::{ConversationId, ConversationKind, ErrorCode, TenantId, UserId};
 
@@ -117,6 +118,11 @@ impl Auth {
             && self.erased.is_loaded(tenant)
             && !self.erased.rejects_user(tenant, user)
             && suspension_poll::check(self, tenant, user).await.is_ok()
+    }
+
+    /// Returns the header that passes the age of a caller's token to a service.
+    pub(crate) fn issued_header(&self, claims: &Claims) -> (String, String) {
+        (ISSUED_HEADER.to_owned(), serde_json::json!(self.revocations.stamp(claims)).to_string())
     }
 
     /// Reports the token's roles to the service that acts on them while the user is away.

@@ -178,13 +178,15 @@ InvitationResponse:
 InvitationsResponse:
   - {invitations: [], next: null}
 InviteEntry:
-  - {invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3, paused: false}
+  - {invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3, paused: false}
 InvitePreview:
   - {name: lighthouse keepers, member_count: 3, invited_by: alice}
 InviteResponse:
   - {code: inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, url: 'http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6', expires_at_ms: 1767312000000}
+PausedInvitesResponse:
+  - {invites: [{invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, invited_by: alice, expires_at_ms: 1767312000000, uses: 3, paused: true}], next: null}
 InvitesResponse:
-  - {invites: [{invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3, paused: false}]}
+  - {invites: [{invite_id: 5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, invited_by: alice, expires_at_ms: 1767312000000, max_uses: 10, uses: 3, paused: false}]}
 IssuerEntry:
   - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example', signup_url: 'https://id.acme.example/register'}
 JoinedPayload:

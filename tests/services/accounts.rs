@@ -1,5 +1,8 @@
 //! Built-in accounts in three regions. The unit tests of the service cover the passage of time.
 
+mod integrations;
+mod revocation;
+
 use std::iter::zip;
 use std::path::Path;
 use std::sync::Arc;
@@ -339,7 +342,7 @@ async fn invitations_pause_with_a_sign_out(here: &Visitor, root: &Login) {
     here.0.request_ok("POST", "/v1/logout", kiosk.body()).await;
     assert_eq!(statuses().await, [409, 409]);
     assert_eq!(laptop.change_password(PASSWORD).await, 204);
-    assert_eq!(statuses().await, [409, 403]);
+    assert_eq!(statuses().await, [409, 409]);
     laptop.user.request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
     assert_eq!(statuses().await, [403, 403]);
     for listed in root.user.list("/v1/invitations?limit=9", "invitations").await {

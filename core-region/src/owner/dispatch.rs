@@ -186,6 +186,11 @@ impl Dispatch {
                 let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
             }
+            // A service lists the paused links without an actor.
+            OwnerRequest::Query { rid, query: Query::Invites, .. } => {
+                let invites = entry.conversation.list_invites(self.decider.now_ms);
+                self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(invites));
+            }
             OwnerRequest::Query { rid, actor, query, .. } => {
                 let to = ReplyTo { outbox: from, rid };
                 let answer = |by| rights::answer(&entry.conversation, by, &query, &self.decider);

@@ -18,8 +18,6 @@ pub(super) fn answer(
     let now_ms = decider.now_ms;
     if let Query::Restrictions { after, limit } = query {
         Some(Ok(state.list_restrictions(after.as_ref(), *limit, now_ms)))
-    } else if *query == Query::Invites {
-        Some(Ok(state.list_invites(now_ms)))
     } else if let Query::InvitePreview { key } = query {
         Some(state.preview_invite(actor, key, now_ms))
     } else if matches!(query, Query::May(_)) {

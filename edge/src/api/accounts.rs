@@ -10,14 +10,12 @@ use axum::{Json as JsonResponse, Router};
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
-use region_cache::UserKey;
 use serde::Deserialize;
 use shard_client::calls;
 use tasks::clock::unix_ms;
 use wire::client::accounts::PatchAccount;
-use wire::command::Actor;
 use wire::limits::HTTP_BODY_BYTES;
-use wire::revocation::{ISSUED_HEADER, TokenRevocation};
+use wire::revocation::TokenRevocation;
 use wire::service::{ACCOUNTS, ADDRESS_HEADER, CallHead, Caller, REVOCATION_HEADER};
 use wire::{ErrorCode, TenantId};
 
@@ -26,9 +24,8 @@ use crate::admission::Endpoint;
 use crate::admission::logins::{Credential, TURN_MIN};
 use crate::admission::requests::RequestPermits;
 use crate::extract::authenticate::{forwarded_for, mark_authenticated};
-use crate::extract::{self, NoParams, Parameters, PathParam, User, user_id};
+use crate::extract::{self, NoParams, Parameters, PathParam, User};
 use crate::problem::{Refused, internal};
-use crate::session::revocation::revoke;
 use crate::shared::Shared;
 
 /// Fits two of the longest passwords in JSON escapes.
@@ -51,6 +48,7 @@ pub(super) fn router() -> Router<Arc<Shared>> {
         .route("/v1/accounts/me/password", put(change_password))
         .route("/v1/accounts/{user}", patch(change_account))
         .route("/v1/accounts/{user}/reset", post(to("create_reset").granting()))
+        .route("/v1/accounts/{user}/reset/resume", post(to("resume_reset").granting()))
         .route("/v1/invitations", post(to("invite").granting()).get(to("invitations")))
         .route("/v1/invitations/{id}", delete(to("revoke_invitation")))
         .route("/v1/invitations/{id}/resume", post(to("resume_invitation").granting()))
@@ -145,7 +143,7 @@ async fn change_password(
 ) -> Result<StatusCode, Refused> {
     let permits = permits_of(&request)?;
     let body = read(request, &shared).await?;
-    let head = head_of(user, "change_password");
+    let head = head_of(&shared, user, "change_password");
     call_in_turn(&shared, &permits, Credential::Password, head, body).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -159,24 +157,20 @@ async fn change_account(
 ) -> Result<Response, Refused> {
     let body = read(request, &shared).await?;
     let patch = extract::parse::<PatchAccount>(&body);
-    let Actor { tenant, user: by, .. } = admin.actor.clone();
-    let head = CallHead { path: vec![user.clone()], ..head_of(admin, "set_roles") };
+    let tenant = admin.actor.tenant.clone();
+    let head = CallHead { path: vec![user], ..head_of(&shared, admin, "set_roles") };
     let account = call(&shared, head, body).await?;
-    if let Some(deactivated) = patch?.deactivated {
-        if deactivated {
-            let key = UserKey { tenant: tenant.clone(), user: user_id(&user)? };
-            Box::pin(revoke(&shared.sessions, &key, None, Some(by))).await?;
-        }
+    if patch?.deactivated.is_some() {
         shared.auth.refresh_suspensions(&tenant).await;
     }
     Ok(json_response(StatusCode::OK, account))
 }
 
-fn head_of(User { actor, claims }: User, operation: &str) -> CallHead {
+fn head_of(shared: &Shared, User { actor, claims }: User, operation: &str) -> CallHead {
     let roles = claims.roles.iter().map(Into::into).collect();
     CallHead {
         caller: Some(Caller { actor, roles }),
-        headers: vec![(ISSUED_HEADER.to_owned(), serde_json::json!(claims.issued).to_string())],
+        headers: vec![shared.auth.issued_header(&claims)],
         ..CallHead::new(ACCOUNTS, operation, claims.tenant)
     }
 }

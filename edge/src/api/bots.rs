@@ -4,6 +4,7 @@
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 use tasks::clock::unix_ms;
+use wire::revocation::FIRST_GENERATION;
 use wire::{TenantId, UserId};
 
 use crate::shared::Shared;
@@ -12,6 +13,7 @@ use crate::shared::Shared;
 pub(super) fn with_token(shared: &Shared, tenant: &TenantId, reply: &[u8]) -> Option<Vec<u8>> {
     let mut bot: Map<String, Value> = serde_json::from_slice(reply).ok()?;
     let user = UserId::deserialize(bot.get("user_id")?).ok()?;
-    bot.insert("token".into(), shared.auth.verifier().issue_bot(tenant, &user, unix_ms()).into());
+    let token = shared.auth.verifier().issue_bot(tenant, &user, FIRST_GENERATION, unix_ms());
+    bot.insert("token".into(), token.into());
     serde_json::to_vec(&bot).ok()
 }

@@ -13,7 +13,6 @@ use http::request::Parts;
 use shard_client::calls::{self, Body};
 use telemetry::trace::{Kind, Span, Value};
 use wire::command::Refusal;
-use wire::revocation::ISSUED_HEADER;
 use wire::service::{
     CallHead, Caller, ERASED_HEADER, MESSAGES_HEADER, TRUNCATED_HEADER, parse_locator,
 };
@@ -219,7 +218,7 @@ impl Forward {
             if let Some(permits) = parts.extensions.get::<Arc<RequestPermits>>() {
                 permits.mark_forwarded();
             }
-            headers.push((ISSUED_HEADER.to_owned(), serde_json::json!(claims.issued).to_string()));
+            headers.push(shared.auth.issued_header(&claims));
             let roles = claims.roles.iter().map(Into::into).collect();
             let caller = Caller { actor: actor_of(&claims), roles };
             (claims.tenant, None, Some(caller))

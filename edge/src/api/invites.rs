@@ -12,11 +12,12 @@ use wire::change::Invite;
 use wire::client::event::GroupPayload;
 use wire::client::http::{CreateInvite, InviteResponse};
 use wire::client::rights::{InviteEntry, InvitePreview, InvitesResponse};
-use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
+use wire::command::{Actor, Administration, Answer, Query, Refusal, UserCommand};
 use wire::limits::INVITE_MS_DEFAULT;
-use wire::revocation::Grant;
+use wire::revocation::{Grant, UNNUMBERED};
 use wire::{ErrorCode, InviteCode, UserId};
 
+use super::administration;
 use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, PathParams, User, conversation};
@@ -37,7 +38,8 @@ pub(crate) async fn create(
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
     let code = InviteCode { conversation, secret: rand::random() };
     let ttl_ms = ttl_s.map_or(INVITE_MS_DEFAULT, |ttl_s| ttl_s.saturating_mul(1_000));
-    let command = UserCommand::Invite { key: code.key(), max_uses, ttl_ms };
+    let generation = shared.auth.revocations.stamp(&user.claims).generation.unwrap_or(UNNUMBERED);
+    let command = UserCommand::Invite { key: code.key(), max_uses, ttl_ms, generation };
     let Answer::Invited { expires_at_ms } =
         shared.route.command(conversation, user.actor, command).await?
     else {
@@ -69,8 +71,9 @@ pub(crate) async fn list(
     let active: BTreeSet<&UserId> =
         creators.iter().zip(verdicts).filter_map(|(user, active)| active.then_some(user)).collect();
     let entry = |invite: &Invite| {
-        let is_revoked = is_revoked(&shared, &user.actor, &invite.by, invite.granted_ms());
-        InviteEntry::new(invite, is_revoked || !active.contains(&invite.by))
+        let grant = Grant::new(invite.granted_ms(), invite.generation, None);
+        let is_revoked = is_revoked(&shared, &user.actor, &invite.by, &grant);
+        InviteEntry::new(id, invite, is_revoked || !active.contains(&invite.by))
     };
     Ok(JsonResponse(InvitesResponse { invites: invites.iter().map(entry).collect() }))
 }
@@ -93,12 +96,13 @@ async fn check_invite(
     code: &InviteCode,
 ) -> Result<InvitePreview, Refused> {
     let query = Query::InvitePreview { key: code.key() };
-    let Answer::InvitePreview { name, member_count, invited_by, granted_ms } =
+    let Answer::InvitePreview { name, member_count, invited_by, granted_ms, generation } =
         shared.route.query(code.conversation, Some(actor.clone()), query).await?
     else {
         return Err(internal().into());
     };
-    if granted_ms.is_some_and(|ms| is_revoked(shared, actor, &invited_by, ms))
+    if granted_ms
+        .is_some_and(|ms| is_revoked(shared, actor, &invited_by, &Grant::new(ms, generation, None)))
         || !is_active(shared, actor, &invited_by).await?
     {
         return Err(no_invite());
@@ -107,9 +111,9 @@ async fn check_invite(
 }
 
 /// Returns whether a link's creator has been signed out everywhere since they created it.
-fn is_revoked(shared: &Shared, actor: &Actor, creator: &UserId, granted_ms: u64) -> bool {
-    let cutoffs = shared.auth.revocations.of(&actor.tenant, creator);
-    cutoffs.is_some_and(|it| it.revokes(&Grant::new(granted_ms, None)))
+fn is_revoked(shared: &Shared, actor: &Actor, creator: &UserId, grant: &Grant) -> bool {
+    let cutoffs = shared.auth.revocations.stored(&actor.tenant, creator);
+    cutoffs.is_some_and(|it| it.revokes(grant))
 }
 
 /// Returns whether a link's creator, who is in the actor's tenant, can still use their account.
@@ -158,7 +162,14 @@ pub(crate) async fn revoke_listed(
 ) -> Result<StatusCode, Refused> {
     let id = conversation(&shared, &user, &id)?;
     let key = InviteEntry::parse_id(&invite_id).ok_or_else(no_invite)?;
-    shared.route.command(id, user.actor, UserCommand::RevokeInvites { key: Some(key) }).await?;
+    let command = UserCommand::RevokeInvites { key: Some(key) };
+    match shared.route.command(id, user.actor.clone(), command).await {
+        Err(refusal) if administration::overrides(&user, id, &refusal) => {
+            let change = Administration::RevokeInvite(key);
+            Box::pin(administration::apply(&shared, &user, id, "administer", &change)).await?
+        }
+        answer => answer?,
+    };
     Ok(StatusCode::NO_CONTENT)
 }
 

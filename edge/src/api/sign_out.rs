@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use shard_client::calls;
 use tasks::clock::unix_ms;
 use wire::UserId;
-use wire::revocation::ISSUED_HEADER;
 use wire::service::{CallHead, Caller};
 
 use crate::extract::{PathParam, User};
@@ -56,15 +55,16 @@ pub(crate) async fn replace_bot_token(
         let head = CallHead {
             path: path.clone(),
             caller: Some(Caller { actor: admin.actor.clone(), roles: Vec::new() }),
-            headers: vec![(ISSUED_HEADER.to_owned(), json!(admin.claims.issued).to_string())],
+            headers: vec![shared.auth.issued_header(&admin.claims)],
             ..CallHead::new("hooks", operation, key.tenant.clone())
         };
         Box::pin(calls::call(&shared.env.world, &shared.env.mesh, head, calls::body("")))
     };
     call("find_bot").await?;
-    Box::pin(revoke(&shared.sessions, &key, None, Some(admin.actor.user.clone()))).await?;
+    let number =
+        Box::pin(revoke(&shared.sessions, &key, None, Some(admin.actor.user.clone()))).await?;
     call("hand_over_bot").await?;
-    let token = shared.auth.verifier().issue_bot(&key.tenant, &key.user, unix_ms());
+    let token = shared.auth.verifier().issue_bot(&key.tenant, &key.user, number + 1, unix_ms());
     Ok(JsonResponse(json!({"token": token})))
 }
 

@@ -82,18 +82,20 @@ impl Auth {
         Ok(())
     }
 
-    /// Stores a revocation in the tenant's zone. Retrying is safe.
+    /// Stores a revocation in the tenant's zone, and returns its number. Retrying is safe.
     pub(crate) async fn store_revocation(
         &self,
         tenant: &TenantId,
         request: &Request,
-    ) -> Result<(), Refusal> {
+    ) -> Result<u64, Refusal> {
         if self.env.lacks_stored_lists(tenant) {
-            return Ok(());
+            return Ok(request.before_ms);
         }
         let body = calls::body(serde_json::to_vec(request).map_err(|_| internal())?);
         let head = CallHead::new(STORED_LISTS, ADD_OPERATION, tenant.clone());
-        Box::pin(calls::call(&self.env.world, &self.env.mesh, head, body)).await.map(drop)
+        let mut reply = Box::pin(calls::call(&self.env.world, &self.env.mesh, head, body)).await?;
+        let number = calls::read(&mut reply.body, REPLY_BYTES_MAX).await?;
+        serde_json::from_slice(&number).map_err(|_| internal())
     }
 
     /// Checks a token against the revocations that this edge knows.
@@ -103,11 +105,11 @@ impl Auth {
     pub(crate) fn check_revocation(&self, claims: &Claims) -> Result<(), Refusal> {
         let Claims { tenant, user, device, issued, .. } = claims;
         let cutoffs = self.revocations.of(tenant, user);
-        let cause = cutoffs.and_then(|cutoffs| cutoffs.token_cause(device.as_ref(), *issued));
+        let cause = cutoffs.and_then(|cutoffs| cutoffs.cause(device.as_ref(), *issued));
         let message = match cause.filter(|_| !self.erased.contains_user(tenant, user)) {
             None if self.may_have_lost_login(claims) => "the login is newer than a restored backup",
             None => return Ok(()),
-            Some(Cause::SignedOut) => "the token was revoked",
+            Some(Cause::SignedOut | Cause::LoginEnded) => "the token was revoked",
             Some(Cause::DeviceRemoved) => "the token was revoked when its device was removed",
         };
         let code = ErrorCode::Unauthenticated;
@@ -208,8 +210,9 @@ async fn poll(
             continue;
         };
         let erasures = auth.erased.of(tenant);
+        let learned_at = auth.revocations.learned_at(list);
         for cutoffs in users {
-            if !erasures.contains(&cutoffs.subject) && list.merge(cutoffs) {
+            if !erasures.contains(&cutoffs.subject) && list.merge(cutoffs, learned_at) {
                 auth.revocations.raised.notify_one();
             }
         }

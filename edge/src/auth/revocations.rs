@@ -4,20 +4,27 @@
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::{Claims, TokenKind};
 use lru::LruCache;
 use parking_lot::{Mutex, RwLock};
+use tasks::clock::unix_ms;
 use tokio::sync::Notify;
-use wire::revocation::{Cutoffs, Postdated, add_postdated};
+use tokio::time::Instant;
+use wire::revocation::{Cutoffs, FIRST_GENERATION, Issued, Postdated, add_postdated};
 use wire::{Subject, TenantId, UserId};
 
 use super::erased::ErasedUsers;
-use super::follower::{ByTenant, Follower};
+use super::follower::{ByTenant, Follower, Status};
 
 const POSTDATED_USERS_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");
 /// A token may be this much further ahead than the user's earlier ones, and still count as new.
 const LEAD_TOLERANCE_MS: u64 = 5_000;
+/// A cutoff that is further ahead than this came from a wrong clock.
+const CUTOFF_LEAD_MS_MAX: u64 = (auth::SKEW_S + 1) * 1_000;
+/// How long before a first poll the absence of notices is taken to mean that nothing was revoked.
+const QUIET_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) struct Revocations {
     pub(super) tenants: ByTenant<TenantRevocations>,
@@ -25,12 +32,23 @@ pub(crate) struct Revocations {
     pub(crate) raised: Notify,
     /// The postdated tokens that this edge has seen. It publishes those that a revocation concerns.
     postdated: Mutex<LruCache<Subject, Postdated>>,
+    /// When this edge started, or was last notified of a revocation.
+    notified_at: Mutex<Instant>,
 }
 
 #[derive(Default)]
 pub(super) struct TenantRevocations {
-    users: RwLock<HashMap<Subject, Arc<Cutoffs>>>,
+    users: RwLock<HashMap<Subject, Known>>,
     pub(super) follower: Follower,
+}
+
+#[derive(Clone)]
+struct Known {
+    cutoffs: Arc<Cutoffs>,
+    /// Caches [`Cutoffs::latest_ms`].
+    latest_ms: u64,
+    /// All of these revocations were made before this instant.
+    learned_at: Instant,
 }
 
 impl Revocations {
@@ -39,11 +57,53 @@ impl Revocations {
             tenants: ByTenant::default(),
             raised: Notify::new(),
             postdated: Mutex::new(LruCache::sparse(POSTDATED_USERS_MAX)),
+            // `iat` is rounded down to a second.
+            notified_at: Mutex::new(ago(Duration::from_secs(1))),
         }
     }
 
-    /// Returns the known revocations of a user.
+    /// Returns the revocations that apply to a user's tokens.
+    ///
+    /// A cutoff in the future would reject a provider's new tokens, so the time at which this edge
+    /// learned of it takes its place. That is not stored, because the wrong clock may be this edge's.
     pub(crate) fn of(&self, tenant: &TenantId, user: &UserId) -> Option<Arc<Cutoffs>> {
+        let Known { cutoffs, latest_ms, learned_at } = self.known(tenant, user)?;
+        let now_ms = unix_ms();
+        let limit_ms = now_ms + CUTOFF_LEAD_MS_MAX;
+        if latest_ms <= limit_ms || user.is_account() || user.is_bot() {
+            return Some(cutoffs);
+        }
+        let age_ms = u64::try_from(learned_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Some(Arc::new(cutoffs.redated(limit_ms, now_ms.saturating_sub(age_ms))))
+    }
+
+    /// Returns a user's revocations as they are stored.
+    pub(crate) fn stored(&self, tenant: &TenantId, user: &UserId) -> Option<Arc<Cutoffs>> {
+        self.known(tenant, user).map(|known| known.cutoffs)
+    }
+
+    /// Returns the age of what a request creates. While its token is valid, that is the user's present
+    /// generation. No sign-out of a user affects a backend that acts for them.
+    pub(crate) fn stamp(&self, claims: &Claims) -> Issued {
+        let Claims { tenant, user, device, issued, app, .. } = claims;
+        let present = match self.of(tenant, user) {
+            Some(it) if app.is_none() && it.cause(device.as_ref(), *issued).is_some() => None,
+            Some(cutoffs) => Some(cutoffs.generation()),
+            None => Some(FIRST_GENERATION),
+        };
+        Issued { generation: issued.generation.max(present), ..*issued }
+    }
+
+    /// Returns an instant after every revocation that a poll of this list can find.
+    pub(super) fn learned_at(&self, list: &TenantRevocations) -> Instant {
+        if list.follower.status() == Status::Current {
+            return Instant::now();
+        }
+        // The request that has caused a first poll has a token from before it.
+        ago(QUIET_MAX).max(*self.notified_at.lock())
+    }
+
+    fn known(&self, tenant: &TenantId, user: &UserId) -> Option<Known> {
         let tenants = self.tenants.read();
         let users = tenants.get(tenant)?.users.read();
         if users.is_empty() {
@@ -54,8 +114,9 @@ impl Revocations {
 
     /// Applies a stored revocation ahead of the next poll. An inactive tenant's first poll has it.
     pub(crate) fn insert(&self, tenant: &TenantId, new: Cutoffs) {
+        *self.notified_at.lock() = Instant::now();
         if let Some(list) = self.tenants.get(tenant) {
-            list.merge(new);
+            list.merge(new, Instant::now());
         }
     }
 
@@ -95,8 +156,7 @@ impl Revocations {
     pub(crate) fn date_of(&self, claims: &Claims, now_ms: u64) -> Dating {
         let Claims { tenant, user, device, issued, .. } = claims;
         let iat_ms = issued.user_ms;
-        // The date of an account's token identifies its login.
-        if claims.roles_ms.is_some() || claims.kind == TokenKind::Stream {
+        if issued.generation.is_some() || claims.kind == TokenKind::Stream {
             return Dating::Known(iat_ms);
         }
         let cutoffs = self.of(tenant, user);
@@ -133,6 +193,10 @@ impl Revocations {
     }
 }
 
+fn ago(duration: Duration) -> Instant {
+    Instant::now().checked_sub(duration).unwrap_or_else(Instant::now)
+}
+
 /// The date of a token, in Unix milliseconds.
 pub(crate) enum Dating {
     Known(u64),
@@ -146,15 +210,18 @@ impl TenantRevocations {
     }
 
     /// Returns whether a cutoff has risen. None ever falls, so a stale response revives no token.
-    pub(super) fn merge(&self, new: Cutoffs) -> bool {
+    pub(super) fn merge(&self, new: Cutoffs, learned_at: Instant) -> bool {
         let mut users = self.users.write();
-        let known = users.get(&new.subject).map(Arc::as_ref);
-        let merged = new.merged(known);
-        let has_risen = known != Some(&merged);
-        if has_risen {
-            users.insert(merged.subject.clone(), Arc::new(merged));
-        }
-        has_risen
+        let known = users.get(&new.subject);
+        let merged = new.merged(known.map(|it| &*it.cutoffs));
+        let learned_at = match known {
+            Some(known) if *known.cutoffs == merged => return false,
+            Some(known) if known.cutoffs.generation() == merged.generation() => known.learned_at,
+            Some(_) | None => learned_at,
+        };
+        let (subject, latest_ms) = (merged.subject.clone(), merged.latest_ms());
+        users.insert(subject, Known { cutoffs: Arc::new(merged), latest_ms, learned_at });
+        true
     }
 }
 
@@ -193,8 +260,7 @@ mod tests {
         let token = issuer.issue(&tenant, &user, None, 60, 5_000);
         let external = verifier.verify_identity(&token, now_ms).unwrap();
         let iat_ms = external.issued.user_ms;
-        // A logout finds its tokens by their date.
-        let account = Claims { roles_ms: Some(0), ..external.clone() };
+        let account = Claims { issued: external.issued.or_unnumbered(), ..external.clone() };
         let stream = Claims { kind: TokenKind::Stream, ..external.clone() };
         let dates = [external, account, stream].map(|claims| {
             let (Dating::Known(date_ms) | Dating::Suspect(date_ms)) =

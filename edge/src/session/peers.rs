@@ -66,9 +66,9 @@ async fn serve_control(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) 
                     Err(refusal) => NodeReply::Done { rid, result: Err(refusal) },
                 }
             }
-            Ok(NodeRequest::Revoked { rid, tenant, user, device, before_ms }) => {
+            Ok(NodeRequest::Revoked { rid, tenant, user, device, before_ms, number }) => {
                 let user = UserKey { tenant, user };
-                let result = revocation::serve(&sessions, &peer, &user, device, before_ms);
+                let result = revocation::serve(&sessions, &peer, &user, device, before_ms, number);
                 NodeReply::Done { rid, result: result.await }
             }
             Ok(NodeRequest::PurgeCaches { rid, zone }) => {

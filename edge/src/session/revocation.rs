@@ -39,7 +39,7 @@ pub(crate) struct Removal {
 /// Revokes the tokens that name a removed device, or all tokens of the user. `admin` is audited.
 ///
 /// `iat` counts whole seconds, so two tokens from one second cannot be ordered. The revocation
-/// therefore covers the current second, and this function returns only when that has passed.
+/// therefore covers the current second, and this function returns its number only when that has passed.
 ///
 /// # Errors
 /// Fails if the revocation may not have been stored. Retrying is safe.
@@ -48,7 +48,7 @@ pub(crate) async fn revoke(
     key: &UserKey,
     removal: Option<Removal>,
     admin: Option<UserId>,
-) -> Result<(), Refusal> {
+) -> Result<u64, Refusal> {
     let env = &sessions.env;
     let UserKey { tenant, user } = key.clone();
     let is_remote_removal = removal.as_ref().is_some_and(|it| it.is_remote);
@@ -62,8 +62,9 @@ pub(crate) async fn revoke(
         is_remote_removal,
         postdated: Vec::new(),
     };
-    sessions.auth.store_revocation(&tenant, &request).await?;
-    let notice = NodeRequest::Revoked { rid: 1, tenant, user, device: device.clone(), before_ms };
+    let number = sessions.auth.store_revocation(&tenant, &request).await?;
+    let notice =
+        NodeRequest::Revoked { rid: 1, tenant, user, device: device.clone(), before_ms, number };
     let members = env.mesh.membership().borrow().clone();
     let mut notices = Vec::new();
     for node in members.nodes.keys() {
@@ -71,9 +72,9 @@ pub(crate) async fn revoke(
             notices.push(timeout(NOTIFY_TIMEOUT, notify(sessions, node, &notice)));
         }
     }
-    join(apply(sessions, key, device, before_ms), join_all(notices)).await.0?;
-    sleep(Duration::from_millis(before_ms.saturating_sub(unix_ms()))).await;
-    Ok(())
+    join(apply(sessions, key, device, before_ms, number), join_all(notices)).await.0?;
+    sleep(Duration::from_millis(1_000 - unix_ms() % 1_000)).await;
+    Ok(number)
 }
 
 async fn notify(sessions: &Sessions, edge: &NodeId, notice: &NodeRequest) -> Option<()> {
@@ -90,12 +91,13 @@ pub(super) async fn serve(
     key: &UserKey,
     device: Option<DeviceId>,
     before_ms: u64,
+    number: u64,
 ) -> Result<(), Refusal> {
     if !serves(sessions, peer, key) {
         let message = "only an edge that serves the user may revoke their tokens";
         return Err(Refusal::new(ErrorCode::Forbidden, message));
     }
-    apply(sessions, key, device, before_ms.min(unix_ms() + auth::SKEW_S * 1_000)).await
+    apply(sessions, key, device, before_ms.min(unix_ms() + auth::SKEW_S * 1_000), number).await
 }
 
 fn serves(sessions: &Sessions, node: &NodeId, key: &UserKey) -> bool {
@@ -110,10 +112,12 @@ async fn apply(
     key: &UserKey,
     device: Option<DeviceId>,
     before_ms: u64,
+    number: u64,
 ) -> Result<(), Refusal> {
     let UserKey { tenant, user } = key;
     let subject = Subject::of(tenant, user);
-    let revocation = TokenRevocation::new(subject.clone(), device.as_ref(), before_ms);
+    let mut revocation = TokenRevocation::new(subject.clone(), device.as_ref(), before_ms);
+    revocation.number = number;
     sessions.auth.revocations.insert(tenant, revocation.into());
     for session in sessions.registry.all() {
         if session.actor.user == *user {
@@ -158,10 +162,10 @@ impl Sessions {
         let Some(cutoffs) = self.auth.revocations.of(&actor.tenant, &actor.user) else { return };
         let device = actor.device.as_ref().filter(|_| session.has_device_id);
         let tokens = [Some(session.issued), *session.renewed_login.lock()];
-        let cause = tokens.into_iter().flatten().find_map(|it| cutoffs.token_cause(device, it));
+        let cause = tokens.into_iter().flatten().find_map(|it| cutoffs.cause(device, it));
         match cause.filter(|_| session.outbox.closing().is_none()) {
             None => {}
-            Some(Cause::SignedOut) => {
+            Some(Cause::SignedOut | Cause::LoginEnded) => {
                 let close = if actor.user.is_bot() { BOT_TOKEN_REVOKED } else { SIGNED_OUT };
                 let refusal = Refusal::new(ErrorCode::Unauthenticated, close.reason);
                 session.outbox.respond(frame::error(Echo::default(), refusal));

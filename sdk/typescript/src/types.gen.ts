@@ -271,9 +271,49 @@ export interface paths {
         post?: never;
         /**
          * Revoke a listed invite link
-         * @description Allowed for admins, owners and the link's creator.
+         * @description Allowed for admins, owners, tenant admins and the link's creator.
          */
         delete: operations["revokeListedInvite"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/groups/{id}/invites/{invite_id}/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resume a paused invite link
+         * @description Allowed for admins, owners and tenant admins. It is a `conflict` while the link's creator cannot use their account.
+         */
+        post: operations["resumeInvite"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/paused-invites": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List the tenant's paused invite links
+         * @description Requires the `tenant_admin` role, which can also resume or revoke them.
+         */
+        get: operations["listPausedInvites"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -1485,7 +1525,10 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Resume a paused incoming webhook */
+        /**
+         * Resume a paused incoming webhook
+         * @description If it cannot run for its creator, the caller takes it over.
+         */
         post: operations["resumeHook"];
         delete?: never;
         options?: never;
@@ -1651,7 +1694,10 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Resume an outgoing webhook after the token that created it was revoked */
+        /**
+         * Resume a paused outgoing webhook
+         * @description If it cannot run for its creator, the caller takes it over, and must be allowed to create it.
+         */
         post: operations["resumeSubscription"];
         delete?: never;
         options?: never;
@@ -1751,7 +1797,7 @@ export interface paths {
         put?: never;
         /**
          * Resume a paused bot
-         * @description Requires the `tenant_admin` role.
+         * @description Requires the `tenant_admin` role. The caller becomes its creator.
          */
         post: operations["resumeBot"];
         delete?: never;
@@ -1838,6 +1884,26 @@ export interface paths {
          * @description Requires the `tenant_admin` role.
          */
         post: operations["createResetCode"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/accounts/{user}/reset/resume": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Resume a paused password reset code
+         * @description Requires the `tenant_admin` role.
+         */
+        post: operations["resumeResetCode"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1935,7 +2001,7 @@ export interface paths {
         put?: never;
         /**
          * Replace the tokens of a login
-         * @description A login that has ended is `unauthenticated`. If it was revoked, `WWW-Authenticate` has `error="signed_out"`.
+         * @description A login that has ended is `unauthenticated`. If its device was signed out or removed, even later, `WWW-Authenticate` has `error="signed_out"`, and the device should delete its data.
          */
         post: operations["refreshLogin"];
         delete?: never;
@@ -2817,6 +2883,8 @@ export interface components {
         PermissionsResponse: {
             /** @description False if the caller is muted, or if `post_policy` excludes their role. */
             may_post: boolean;
+            /** @description The time that remains of the caller's timed mute, which ends without an event. */
+            muted_for_ms?: number;
         };
         /**
          * @description Response to `GET /v1/groups/{id}/bans`.
@@ -2883,6 +2951,7 @@ export interface components {
          * @example {
          *       "invites": [
          *         {
+         *           "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *           "expires_at_ms": 1767312000000,
          *           "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f",
          *           "invited_by": "alice",
@@ -2900,6 +2969,7 @@ export interface components {
         /**
          * @description An invite link. Its code is not stored, so it cannot be listed.
          * @example {
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "expires_at_ms": 1767312000000,
          *       "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f",
          *       "invited_by": "alice",
@@ -2909,6 +2979,8 @@ export interface components {
          *     }
          */
         InviteEntry: {
+            /** @description Its group. */
+            conversation_id: string;
             /** @description The expiry time, in Unix milliseconds. */
             expires_at_ms: number;
             /** @description The id with which the link can be revoked. It cannot be used to join. */
@@ -2950,6 +3022,28 @@ export interface components {
             expires_at_ms: number;
             /** @description The URL to POST to in order to join. */
             url: string;
+        };
+        /**
+         * @description Response to `GET /v1/paused-invites`.
+         * @example {
+         *       "invites": [
+         *         {
+         *           "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *           "expires_at_ms": 1767312000000,
+         *           "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f",
+         *           "invited_by": "alice",
+         *           "paused": true,
+         *           "uses": 3
+         *         }
+         *       ],
+         *       "next": null
+         *     }
+         */
+        PausedInvitesResponse: {
+            /** @description The paused links of a page of the tenant's conversations. It can be empty before the last page. */
+            invites: components["schemas"]["InviteEntry"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
         };
         /**
          * @description Response to `GET /v1/invites/{code}`.
@@ -6008,7 +6102,7 @@ export interface components {
             hook_id: string;
             /** @description The default `username` of its messages. */
             name: string | null;
-            /** @description Whether its posts are rejected because its creator was signed out or suspended. */
+            /** @description Whether its posts are rejected because its creator was signed out, is suspended, or may no longer manage it. */
             paused: boolean;
             /** @description The secret URL. Returned only on creation. */
             url?: string;
@@ -6276,7 +6370,7 @@ export interface components {
          *     }
          */
         Bot: {
-            /** @description The admin who created the bot or last replaced its token. */
+            /** @description The admin who created the bot or last resumed it or replaced its token. */
             created_by: string;
             /** @description When the bot was created, in Unix milliseconds. */
             created_ms: number;
@@ -6368,6 +6462,8 @@ export interface components {
         AccountEntry: {
             /** @description True if a tenant admin has deactivated the account. */
             deactivated?: boolean;
+            /** @description True if its reset link is rejected because the admin who created it has lost their access. */
+            reset_paused?: boolean;
             /** @description The tenant roles. */
             roles: string[];
             /** @description The opaque user id. */
@@ -7377,7 +7473,7 @@ export interface components {
         Emoji: string;
         /** @description The presence of this device. Defaults to `online`. */
         Presence: "online" | "away" | "dnd" | "invisible";
-        /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
+        /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. Write a comma within an id as a tab (`%09`). */
         Watch: string;
         /** @description Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`. */
         List: boolean;
@@ -7424,6 +7520,7 @@ export type InvitesResponse = components['schemas']['InvitesResponse'];
 export type InviteEntry = components['schemas']['InviteEntry'];
 export type CreateInvite = components['schemas']['CreateInvite'];
 export type InviteResponse = components['schemas']['InviteResponse'];
+export type PausedInvitesResponse = components['schemas']['PausedInvitesResponse'];
 export type InvitePreview = components['schemas']['InvitePreview'];
 export type ThreadsResponse = components['schemas']['ThreadsResponse'];
 export type ThreadEntry = components['schemas']['ThreadEntry'];
@@ -8115,6 +8212,51 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+        };
+    };
+    resumeInvite: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                invite_id: components["parameters"]["InviteId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The invite link works again. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    listPausedInvites: {
+        parameters: {
+            query?: {
+                /** @description The number of conversations that a page examines. */
+                limit?: number;
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The links, without their codes. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["PausedInvitesResponse"];
+                };
             };
         };
     };
@@ -8938,7 +9080,7 @@ export interface operations {
                 limit?: number;
                 /** @description The `next` value from the previous page. */
                 cursor?: string;
-                /** @description Up to 200 comma-separated user ids. Use `/v1/users/{user}` for an id that contains a comma. */
+                /** @description Up to 200 comma-separated user ids. Write a comma within an id as a tab (`%09`). */
                 ids?: string;
             };
             header?: never;
@@ -8961,7 +9103,7 @@ export interface operations {
     readPresence: {
         parameters: {
             query: {
-                /** @description Up to 200 comma-separated user ids. */
+                /** @description Up to 200 comma-separated user ids. Write a comma within an id as a tab (`%09`). */
                 ids: string;
             };
             header?: never;
@@ -9050,7 +9192,7 @@ export interface operations {
                 device_id?: components["parameters"]["Device"];
                 /** @description The presence of this device. Defaults to `online`. */
                 presence?: components["parameters"]["Presence"];
-                /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
+                /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. Write a comma within an id as a tab (`%09`). */
                 watch?: components["parameters"]["Watch"];
                 /** @description Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`. */
                 list?: components["parameters"]["List"];
@@ -9082,7 +9224,7 @@ export interface operations {
                 device_id?: components["parameters"]["Device"];
                 /** @description The presence of this device. Defaults to `online`. */
                 presence?: components["parameters"]["Presence"];
-                /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. */
+                /** @description Up to 200 comma-separated ids of users to watch, as with `presence.watch`. Write a comma within an id as a tab (`%09`). */
                 watch?: components["parameters"]["Watch"];
                 /** @description Starts the response with `hello` and a `sync.done` that lists all conversations of the user in `unknown` and `vers`. */
                 list?: components["parameters"]["List"];
@@ -10557,6 +10699,26 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["AccountCode"];
                 };
+            };
+        };
+    };
+    resumeResetCode: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The code works again. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
             };
         };
     };

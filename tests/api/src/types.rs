@@ -76,7 +76,7 @@ fn responses() -> Vec<Type> {
         person: BlockedPayload BlocksResponse ConversationSettingsPayload MePayload UserPayload
             UserSettingsPayload UsersResponse;
         read_state: UnreadResponse;
-        rights: BanEntry BansResponse InviteEntry InvitePreview InvitesResponse PermissionsResponse
+        rights: BanEntry BansResponse InviteEntry InvitePreview InvitesResponse PausedInvitesResponse PermissionsResponse
             ReactorsResponse;
         thread: ConversationThreadEntry ConversationThreadsResponse MentionEntry MentionsResponse
             ThreadEntry ThreadPayload ThreadsResponse;

@@ -29,9 +29,11 @@ pub(super) fn refusals(state: &State, operation: &Operation) -> Vec<Code> {
     if let Action::In(room, RoomAction::DeleteHook) = operation.action
         && let Some(hook) = state.rooms[room].hook
         && is_admin
-        && (hook.is_paused || !state.is_active(hook.creator))
+        && (hook.is_paused
+            || !state.is_active(hook.creator)
+            || !manages_hooks(&state.rooms[room], hook.creator))
         && !state.rooms[room].is_erased
-        && (state.rooms[room].role(actor) < Some(Role::Admin) || state.rooms[room].is_muted(actor))
+        && !manages_hooks(&state.rooms[room], actor)
     {
         return Vec::new();
     }
@@ -119,6 +121,10 @@ pub(super) fn account_refusal(state: &State, user: User) -> Option<Code> {
 pub(super) fn outsider_refusal(room: &Room, user: User) -> Option<Code> {
     let is_hidden = room.is_erased || room.kind == Kind::Direct;
     room.role(user).is_none().then_some(if is_hidden { NOT_FOUND } else { NOT_A_MEMBER })
+}
+
+fn manages_hooks(room: &Room, user: User) -> bool {
+    room.role(user) >= Some(Role::Admin) && !room.is_muted(user)
 }
 
 fn when(condition: bool, code: Code) -> Vec<Code> {

@@ -167,9 +167,10 @@ fn rule(action: Action, policy: Policy) -> Rule {
         | Action::ManageInvites
         | Action::ManageHooks
         | Action::RestrictMembers => ADMIN,
-        Action::AddMembers | Action::RemoveMembers | Action::ChangeJoinPolicy => {
-            or_tenant_admin(ADMIN)
-        }
+        Action::AddMembers
+        | Action::RemoveMembers
+        | Action::ChangeJoinPolicy
+        | Action::ManagePausedInvites => or_tenant_admin(ADMIN),
         Action::RestrictAdmins => OWNER,
         Action::ChangeAppSettings => Requirement { needs_app: true, needs_group: true, ..MEMBER },
         Action::RemoveAdmins | Action::AssignRoles => or_tenant_admin(OWNER),

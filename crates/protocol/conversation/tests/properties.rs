@@ -92,7 +92,7 @@ fn settings_or_invite() -> impl Strategy<Value = UserCommand> {
     prop_oneof![
         3 => proptest::collection::vec(setting(), 1..3).prop_map(UserCommand::ChangeSettings),
         2 => (key(), 1..4u32, 5..40u64).prop_map(|(key, uses, ttl_ms)| UserCommand::Invite {
-            key, max_uses: Some(uses), ttl_ms,
+            key, max_uses: Some(uses), ttl_ms, generation: 1,
         }),
         3 => key().prop_map(|key| UserCommand::Join { key }),
         1 => proptest::option::of(key()).prop_map(|key| UserCommand::RevokeInvites { key }),

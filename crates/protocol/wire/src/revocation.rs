@@ -1,12 +1,19 @@
-//! Token revocation by time of issue. Hearth does not issue most tokens and cannot list them, so it
-//! stores a cutoff for each user and removed device. Users and devices appear only as hashes.
+//! Token revocation. Users and devices appear only as hashes.
+//!
+//! A user's revocations are numbered. Every credential that Hearth issues has a *generation*, the lowest
+//! number that a later revocation can have, so no clock decides whether it is revoked. An identity
+//! provider's tokens have only `iat`, for which each revocation also has a cutoff time.
+
+mod marks;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::client::accounts::TOKEN_TTL_S;
+use self::marks::Marks;
 use crate::ids::{DeviceId, Subject, UserId};
 use crate::service::TENANT_ADMIN;
 
@@ -19,13 +26,11 @@ pub const PARTITION_OPERATION: &str = "revocations.partition";
 /// The call header in which an edge passes the [`Issued`] of the caller's token, as JSON.
 pub const ISSUED_HEADER: &str = "hearth-issued";
 
-/// Maximum number of entries for a user's removed devices. A further one extends the oldest removal to all
-/// devices, so that no token becomes valid again.
-const DEVICES_MAX: usize = 512;
-/// Maximum number of ended logins per user. A further one replaces the oldest.
-const LOGOUTS_MAX: usize = 128;
-/// An ended login is listed until its tokens have expired, with a margin for clock skew.
-const LOGOUT_KEPT_MS: u64 = 2 * TOKEN_TTL_S * 1_000;
+/// The generation of a credential that precedes every numbered revocation. Releases 0.2.0 and 0.3.0
+/// numbered nothing, so the cutoff times apply to it too.
+pub const UNNUMBERED: u64 = 0;
+/// The generation of a user who has had no numbered revocation.
+pub const FIRST_GENERATION: u64 = 1;
 
 /// Maximum number of [`Postdated`] tokens per user, which exceeds the accepted skew in seconds.
 const POSTDATED_MAX: usize = 64;
@@ -42,13 +47,43 @@ pub fn add_postdated(tokens: &mut Postdated, iat_ms: u64, date_ms: u64) {
     }
 }
 
-/// The age of a credential, in Unix milliseconds. Anything derived from a token inherits it.
+/// Returns the number that follows `last`. Numbers start from the time, so that a restore which has
+/// lost some repeats none. They are never compared with a clock.
+#[must_use]
+pub fn next_number(last: u64, now_ms: u64) -> u64 {
+    now_ms.max(last + 1)
+}
+
+/// The age of a credential. Anything derived from a token inherits it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issued {
     /// When the identity token was issued or, for a built-in account, when its login started.
     pub user_ms: u64,
     /// When the device was named, which is later if the identity token names none.
     pub device_ms: u64,
+    /// The revocations from this number on cover it. `None` for a provider's token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<u64>,
+    /// The number of a built-in account's login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub login: Option<u64>,
+}
+
+impl Issued {
+    /// Returns the age of a provider's token with this `iat`.
+    #[must_use]
+    pub fn at(ts_ms: u64) -> Self {
+        Self { user_ms: ts_ms, device_ms: ts_ms, generation: None, login: None }
+    }
+
+    /// Completes an age that release 0.2.0 or 0.3.0 recorded. Their logins are numbered by their start.
+    #[must_use]
+    pub fn or_unnumbered(self) -> Self {
+        if self.generation.is_some() {
+            return self;
+        }
+        Self { generation: Some(UNNUMBERED), login: Some(self.user_ms), ..self }
+    }
 }
 
 /// The token with which a bot, a webhook or a link was created or last resumed. These work without
@@ -59,6 +94,9 @@ pub struct Grant {
     /// See [`Issued::user_ms`].
     #[serde(default)]
     pub issued_ms: u64,
+    /// See [`Issued::generation`].
+    #[serde(default)]
+    pub generation: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     device_id: Option<DeviceId>,
     /// Written by release 0.2.0, which did not record whether a device was removed by its own logout.
@@ -69,8 +107,35 @@ pub struct Grant {
 impl Grant {
     /// Returns the grant of a token that was issued at this time, and may name a device.
     #[must_use]
-    pub fn new(issued_ms: u64, device_id: Option<DeviceId>) -> Self {
-        Self { issued_ms, device_id, device: None }
+    pub fn new(issued_ms: u64, generation: u64, device_id: Option<DeviceId>) -> Self {
+        Self { issued_ms, generation, device_id, device: None }
+    }
+
+    fn issued(&self) -> Issued {
+        Issued { generation: Some(self.generation), ..Issued::at(self.issued_ms) }
+    }
+}
+
+/// The state of an account's logins. Of those numbered up to `last`, only the `active` ones work.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Logins {
+    /// No login has had a higher number yet.
+    pub last: u64,
+    /// The logins that have not ended.
+    pub active: BTreeSet<u64>,
+}
+
+impl Logins {
+    /// Returns whether the login with this number has ended.
+    #[must_use]
+    pub fn has_ended(&self, login: u64) -> bool {
+        login <= self.last && !self.active.contains(&login)
+    }
+
+    fn merged(&self, other: &Self) -> Self {
+        let mut active = &self.active | &other.active;
+        active.retain(|login| !self.has_ended(*login) && !other.has_ended(*login));
+        Self { last: self.last.max(other.last), active }
     }
 }
 
@@ -83,6 +148,9 @@ pub struct TokenRevocation {
     device: Option<String>,
     /// Tokens that were issued before this time, in Unix milliseconds, are revoked.
     pub before_ms: u64,
+    /// Credentials up to this generation are revoked.
+    #[serde(default)]
+    pub number: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     scope: Option<AccountScope>,
     /// Whether a device was removed from another one, as after a theft, and not by its own logout.
@@ -93,13 +161,24 @@ pub struct TokenRevocation {
     pub postdated: Vec<(u64, u64)>,
 }
 
-/// Narrows the revocation of a built-in account's tokens. [`Issued::user_ms`] identifies a login.
+/// Narrows the revocation of a built-in account's tokens. None of these wipes a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AccountScope {
-    /// The tokens of one login.
+    /// A login has ended.
+    Logout(Logins),
+    /// A change or a reset of the password has ended logins.
+    Password {
+        /// Orders the account's passwords.
+        version: u64,
+        /// The result.
+        logins: Logins,
+    },
+    /// All logins end, and what they created is paused.
+    Deactivation,
+    /// A logout that release 0.2.0 or 0.3.0 recorded, with the start of its login.
     Login(u64),
-    /// The tokens of all logins, except for the one that is given.
+    /// A new password that they recorded, with the start of the login that set it.
     AllExcept(Option<u64>),
     /// The tokens stay valid, but have these roles.
     Roles(Vec<String>),
@@ -114,6 +193,7 @@ impl TokenRevocation {
             subject,
             device,
             before_ms,
+            number: UNNUMBERED,
             scope: None,
             is_remote_removal: false,
             postdated: Vec::new(),
@@ -127,7 +207,7 @@ impl TokenRevocation {
     }
 }
 
-/// The body of [`ADD_OPERATION`].
+/// The body of [`ADD_OPERATION`], which returns the [`TokenRevocation::number`].
 #[derive(Serialize, Deserialize)]
 pub struct Request {
     /// The user whose tokens are revoked.
@@ -165,24 +245,31 @@ pub enum Cause {
     SignedOut,
     /// Its device was removed.
     DeviceRemoved,
+    /// Its login has ended otherwise, so its device keeps its data.
+    LoginEnded,
 }
 
-/// All revocations of one user. Cutoffs only rise, so copies can be merged in any order.
+/// All revocations of one user. They only grow, so copies can be merged in any order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cutoffs {
     /// The user.
     pub subject: Subject,
-    user_ms: u64,
-    all_devices_ms: u64,
-    /// By [`device_hash`], and also by [`remote_key`] if another device has removed it.
-    devices: BTreeMap<String, u64>,
-    /// The cutoff of the last removal of a device by another one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    remote_removal_ms: Option<u64>,
-    /// The login that `user_ms` does not cover.
+    /// The cutoff times of the sign-outs and device removals.
+    #[serde(flatten)]
+    times: Marks,
+    /// Their numbers.
+    #[serde(default)]
+    numbers: Marks,
+    /// The number of the account's last deactivation.
+    #[serde(default)]
+    deactivation: u64,
+    /// The account's logins when one last ended.
+    #[serde(default)]
+    pub logins: Logins,
+    /// From [`AccountScope::AllExcept`]: the login that the user's cutoff time does not cover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     spared_ms: Option<u64>,
-    /// The end and the start of each login that has recently ended.
+    /// From [`AccountScope::Login`]: the end and the start of each login.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     logouts: BTreeSet<(u64, u64)>,
     /// The time and the result of the account's last role change.
@@ -195,31 +282,40 @@ pub struct Cutoffs {
 
 impl From<TokenRevocation> for Cutoffs {
     fn from(revocation: TokenRevocation) -> Self {
-        let TokenRevocation { subject, device, before_ms, scope, is_remote_removal, postdated } =
-            revocation;
+        let TokenRevocation {
+            subject,
+            device,
+            before_ms,
+            number,
+            scope,
+            is_remote_removal,
+            postdated,
+        } = revocation;
         let empty = Self {
             subject,
-            user_ms: 0,
-            all_devices_ms: 0,
-            devices: BTreeMap::new(),
-            remote_removal_ms: None,
+            times: Marks::default(),
+            numbers: Marks::default(),
+            deactivation: 0,
+            logins: Logins::default(),
             spared_ms: None,
             logouts: BTreeSet::new(),
             roles: None,
             postdated: postdated.into_iter().collect(),
         };
-        if let Some(hash) = device {
-            let remote_removal_ms = is_remote_removal.then_some(before_ms);
-            let keys = is_remote_removal.then(|| remote_key(&hash)).into_iter().chain([hash]);
-            let devices = keys.map(|key| (key, before_ms)).collect();
-            return Self { devices, remote_removal_ms, ..empty };
-        }
-        match scope.unwrap_or(AccountScope::AllExcept(None)) {
-            AccountScope::AllExcept(spared_ms) => Self { user_ms: before_ms, spared_ms, ..empty },
-            AccountScope::Login(login_ms) => {
+        let marks = |mark| Marks::new(device.as_deref(), is_remote_removal, mark);
+        match scope {
+            None => Self { times: marks(before_ms), numbers: marks(number), ..empty },
+            Some(AccountScope::Logout(logins) | AccountScope::Password { logins, .. }) => {
+                Self { logins, ..empty }
+            }
+            Some(AccountScope::Deactivation) => Self { deactivation: number, ..empty },
+            Some(AccountScope::AllExcept(spared_ms)) => {
+                Self { times: marks(before_ms), spared_ms, ..empty }
+            }
+            Some(AccountScope::Login(login_ms)) => {
                 Self { logouts: [(before_ms, login_ms)].into(), ..empty }
             }
-            AccountScope::Roles(roles) => Self { roles: Some((before_ms, roles)), ..empty },
+            Some(AccountScope::Roles(roles)) => Self { roles: Some((before_ms, roles)), ..empty },
         }
     }
 }
@@ -230,86 +326,105 @@ impl Cutoffs {
     pub fn merged(mut self, other: Option<&Self>) -> Self {
         let Some(other) = other else { return self };
         let spared = self.spared_ms.into_iter().chain(other.spared_ms);
-        self.spared_ms = spared.filter(|ms| !self.signs_out(*ms) && !other.signs_out(*ms)).max();
-        self.user_ms = self.user_ms.max(other.user_ms);
-        self.remote_removal_ms = self.remote_removal_ms.max(other.remote_removal_ms);
+        let is_spared = |ms: &u64| self.cutoff_of_login(*ms).max(other.cutoff_of_login(*ms)) <= *ms;
+        self.spared_ms = spared.filter(is_spared).max();
+        self.times.merge(&other.times);
+        self.numbers.merge(&other.numbers);
+        self.deactivation = self.deactivation.max(other.deactivation);
+        self.logins = self.logins.merged(&other.logins);
+        self.logouts.extend(&other.logouts);
         self.roles = self.roles.max(other.roles.clone());
         for (iat_ms, date_ms) in &other.postdated {
             add_postdated(&mut self.postdated, *iat_ms, *date_ms);
         }
-        self.logouts.extend(&other.logouts);
-        let last_ms = self.logouts.last().map_or(0, |(ended_ms, _)| *ended_ms);
-        self.logouts.retain(|(ended_ms, _)| last_ms - ended_ms < LOGOUT_KEPT_MS);
-        while self.logouts.len() > LOGOUTS_MAX {
-            self.logouts.pop_first();
-        }
-        for (hash, other_ms) in &other.devices {
-            let before_ms = self.devices.entry(hash.clone()).or_default();
-            *before_ms = (*before_ms).max(*other_ms);
-        }
-        let mut times: Vec<u64> = self.devices.values().copied().collect();
-        times.sort_unstable();
-        let overflow_ms = times.into_iter().nth_back(DEVICES_MAX).unwrap_or(0);
-        self.all_devices_ms = self.all_devices_ms.max(other.all_devices_ms).max(overflow_ms);
-        self.devices.retain(|_, before_ms| *before_ms > self.all_devices_ms);
         self
     }
 
-    /// Returns the cutoff of a device's last removal, or 0.
+    /// Returns the generation of a credential that is issued now.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.numbers.highest().max(self.deactivation) + 1
+    }
+
+    /// Returns the latest cutoff time.
+    #[must_use]
+    pub fn latest_ms(&self) -> u64 {
+        self.times.highest()
+    }
+
+    /// Returns a copy in which `stand_in_ms` replaces the cutoff times after `limit_ms`.
+    #[must_use]
+    pub fn redated(&self, limit_ms: u64, stand_in_ms: u64) -> Self {
+        let mut copy = self.clone();
+        copy.times.replace_above(limit_ms, stand_in_ms);
+        copy
+    }
+
+    /// Returns the cutoff time of a device's last removal, or 0.
     #[must_use]
     pub fn removed_ms(&self, device: &DeviceId) -> u64 {
-        let own_ms = self.devices.get(&device_hash(&self.subject, device));
-        own_ms.copied().unwrap_or(self.all_devices_ms)
+        self.times.removal(&device_hash(&self.subject, device))
     }
 
-    /// Returns why a credential is revoked, or `None` if it is valid.
+    /// Returns whether a device was removed after a credential named it.
+    #[must_use]
+    pub fn removes(&self, device: &DeviceId, issued: Issued) -> bool {
+        let hash = device_hash(&self.subject, device);
+        let precedes_cutoff = issued.device_ms < self.times.removal(&hash);
+        is_covered(issued.generation, self.numbers.removal(&hash), precedes_cutoff)
+    }
+
+    /// Returns why a token or its session is revoked, or `None` if it is valid.
     #[must_use]
     pub fn cause(&self, device: Option<&DeviceId>, issued: Issued) -> Option<Cause> {
-        if device.is_some_and(|device| issued.device_ms < self.removed_ms(device)) {
+        if device.is_some_and(|device| self.removes(device, issued)) {
             return Some(Cause::DeviceRemoved);
         }
-        self.signs_out(issued.user_ms).then_some(Cause::SignedOut)
+        if self.signs_out(issued) {
+            return Some(Cause::SignedOut);
+        }
+        let has_ended = issued.login.is_some_and(|login| {
+            self.logins.has_ended(login) || self.logouts.iter().any(|(_, it)| *it == login)
+        });
+        (has_ended || self.deactivates(issued)).then_some(Cause::LoginEnded)
     }
 
-    /// Like [`Self::cause`], for a token or its session. These also end with their login, whereas a
-    /// webhook must keep working after its creator has logged out.
-    #[must_use]
-    pub fn token_cause(&self, device: Option<&DeviceId>, issued: Issued) -> Option<Cause> {
-        let has_ended = self.logouts.iter().any(|(_, login_ms)| *login_ms == issued.user_ms);
-        self.cause(device, issued).or(has_ended.then_some(Cause::SignedOut))
-    }
-
-    /// Returns whether the user was signed out everywhere since a grant, or its device was removed from
-    /// another one. A device's own logout revokes no grant.
+    /// Returns whether the user was signed out everywhere or deactivated since a grant, or its device
+    /// was removed from another one. A logout and a new password revoke no grant.
     #[must_use]
     pub fn revokes(&self, grant: &Grant) -> bool {
-        let Grant { issued_ms, device_id, device } = grant;
-        let is_stolen = device_id.as_ref().is_some_and(|device| {
-            let removed_ms = self.devices.get(&remote_key(&device_hash(&self.subject, device)));
-            *issued_ms < removed_ms.copied().unwrap_or(self.all_devices_ms)
-                && self.has_remote_removal_since(*issued_ms)
+        let issued = grant.issued();
+        let is_stolen = grant.device_id.as_ref().is_some_and(|device| {
+            let hash = device_hash(&self.subject, device);
+            let precedes_cutoff = grant.issued_ms < self.times.remote_removal(&hash);
+            is_covered(issued.generation, self.numbers.remote_removal(&hash), precedes_cutoff)
         });
-        let issued = Issued { user_ms: *issued_ms, device_ms: *issued_ms };
-        is_stolen || self.cause(device.as_ref(), issued).is_some()
+        is_stolen
+            || grant.device.as_ref().is_some_and(|device| self.removes(device, issued))
+            || self.signs_out(issued)
+            || self.deactivates(issued)
     }
 
     /// Returns whether the user has lost the role `tenant_admin` since a grant, and not regained it.
     #[must_use]
     pub fn demotes(&self, grant: &Grant) -> bool {
-        self.roles_after(grant.issued_ms)
+        // Releases 0.2.0 and 0.3.0 resumed a demoted user's grant by giving it a later time.
+        let known_ms = if grant.generation == UNNUMBERED { grant.issued_ms } else { 0 };
+        self.roles_after(known_ms)
             .is_some_and(|(_, roles)| !roles.iter().any(|role| role == TENANT_ADMIN))
     }
 
-    /// Returns whether one device has removed another since this time.
+    /// Returns whether one device has removed another since something was created.
     #[must_use]
-    pub fn has_remote_removal_since(&self, ts_ms: u64) -> bool {
-        self.remote_removal_ms > Some(ts_ms)
+    pub fn has_remote_removal_since(&self, created_ms: u64, generation: u64) -> bool {
+        let precedes_cutoff = created_ms < self.times.last_remote_removal();
+        is_covered(Some(generation), self.numbers.last_remote_removal(), precedes_cutoff)
     }
 
     /// Returns the earliest time of issue that no cutoff of this device covers.
     #[must_use]
     pub fn valid_from_ms(&self, device: Option<&DeviceId>) -> u64 {
-        self.user_ms.max(device.map_or(0, |device| self.removed_ms(device)))
+        self.times.sign_out.max(device.map_or(0, |device| self.removed_ms(device)))
     }
 
     /// Returns the time and the result of the last role change, if that is after `known_ms`.
@@ -318,97 +433,31 @@ impl Cutoffs {
         self.roles.as_ref().filter(|(changed_ms, _)| *changed_ms > known_ms)
     }
 
-    fn signs_out(&self, issued_ms: u64) -> bool {
-        issued_ms < self.user_ms && Some(issued_ms) != self.spared_ms
+    fn signs_out(&self, issued: Issued) -> bool {
+        let precedes_cutoff = issued.user_ms < self.cutoff_of_login(issued.user_ms);
+        is_covered(issued.generation, self.numbers.sign_out, precedes_cutoff)
+    }
+
+    fn deactivates(&self, issued: Issued) -> bool {
+        is_covered(issued.generation, self.deactivation, false)
+    }
+
+    fn cutoff_of_login(&self, started_ms: u64) -> u64 {
+        if self.spared_ms == Some(started_ms) { 0 } else { self.times.sign_out }
     }
 }
 
-fn remote_key(device_hash: &str) -> String {
-    format!("remote:{device_hash}")
+/// Returns whether a revocation covers a credential. `number` is 0 if there is no numbered one.
+fn is_covered(generation: Option<u64>, number: u64, precedes_cutoff: bool) -> bool {
+    match generation {
+        None => precedes_cutoff,
+        Some(UNNUMBERED) => precedes_cutoff || number > 0,
+        Some(generation) => generation <= number,
+    }
 }
 
 /// This function is part of the storage format and must never change.
 fn device_hash(subject: &Subject, device: &DeviceId) -> String {
     let hash = Sha256::new().chain_update(subject.as_str()).chain_update(device.as_str());
     data_encoding::HEXLOWER.encode(&hash.finalize()[..8])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn device(number: u64) -> DeviceId {
-        DeviceId::new(format!("phone-{number}")).unwrap()
-    }
-
-    fn revoke(number: Option<u64>, before_ms: u64) -> Cutoffs {
-        let subject = Subject::of(&"demo".parse().unwrap(), &"ann".parse().unwrap());
-        TokenRevocation::new(subject, number.map(device).as_ref(), before_ms).into()
-    }
-
-    #[test]
-    fn a_removal_covers_one_device_and_a_sign_out_covers_all_earlier_tokens() {
-        let cutoffs = revoke(Some(1), 20).merged(Some(&revoke(None, 10)));
-        let cutoffs = revoke(Some(1), 5).merged(Some(&cutoffs));
-        for (number, user_ms, device_ms, cause) in [
-            (Some(1), 19, 19, Some(Cause::DeviceRemoved)),
-            (Some(1), 19, 20, None),
-            (Some(1), 9, 20, Some(Cause::SignedOut)),
-            (Some(2), 10, 10, None),
-            (None, 9, 9, Some(Cause::SignedOut)),
-            (None, 10, 10, None),
-        ] {
-            let issued = Issued { user_ms, device_ms };
-            assert_eq!(cutoffs.cause(number.map(device).as_ref(), issued), cause, "{issued:?}");
-        }
-    }
-
-    #[test]
-    fn a_grant_survives_a_logout_but_not_the_removal_of_its_device_by_another() {
-        let remote = |number, before_ms| {
-            let own =
-                TokenRevocation::new(revoke(None, 0).subject, Some(&device(number)), before_ms);
-            Cutoffs::from(TokenRevocation { is_remote_removal: true, ..own })
-        };
-        let grant = Grant::new(10, Some(device(1)));
-        let logout = revoke(Some(1), 30).merged(Some(&remote(2, 40)));
-        assert!(!logout.revokes(&grant) && !remote(1, 10).revokes(&grant));
-        assert!(remote(1, 20).merged(Some(&logout)).revokes(&grant));
-        assert!(revoke(None, 11).revokes(&grant));
-    }
-
-    #[test]
-    fn a_login_survives_only_if_every_revocation_spares_it() {
-        let scoped = |scope, ms| {
-            Cutoffs::from(TokenRevocation::for_account(revoke(None, 0).subject, scope, ms))
-        };
-        let except = |login_ms, ms| scoped(AccountScope::AllExcept(Some(login_ms)), ms);
-        let all = [
-            except(1, 3),
-            except(1, 5),
-            except(2, 5),
-            except(4, 7),
-            revoke(None, 2),
-            scoped(AccountScope::Login(1), 6),
-        ];
-        for ms in 0..9 {
-            let issued = Issued { user_ms: ms, device_ms: ms };
-            let cause = |cutoffs: &Cutoffs| cutoffs.token_cause(None, issued);
-            for a in &all {
-                for b in &all {
-                    assert_eq!(cause(&a.clone().merged(Some(b))), cause(a).or(cause(b)));
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn further_removals_neither_grow_the_record_nor_revive_a_token() {
-        let last = DEVICES_MAX as u64 + 10;
-        let add = |all: Cutoffs, number| all.merged(Some(&revoke(Some(number), number)));
-        let cutoffs = (1..=last).fold(revoke(None, 0), add);
-        assert_eq!(cutoffs.devices.len(), DEVICES_MAX);
-        assert!((1..=last).all(|number| cutoffs.removed_ms(&device(number)) >= number));
-        assert_eq!(cutoffs.removed_ms(&device(0)), 10);
-    }
 }

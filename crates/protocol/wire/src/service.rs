@@ -123,8 +123,8 @@ pub struct LoginGrant {
     pub roles: Vec<String>,
     /// The time of the tenant's last role change, in Unix milliseconds.
     pub roles_ms: u64,
-    /// When the login started, in Unix milliseconds. This identifies it among the user's logins.
-    pub login_ms: u64,
+    /// The login's start, number and generation.
+    pub issued: crate::revocation::Issued,
     /// The login's current refresh token.
     pub refresh_token: String,
 }

@@ -16,7 +16,7 @@ use jsonwebtoken::{Header, TokenData};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use wire::revocation::Issued;
+use wire::revocation::{Issued, UNNUMBERED};
 use wire::service::EmailClaim;
 use wire::{DeviceId, TenantId, UserId};
 
@@ -85,7 +85,7 @@ pub struct Claims {
     pub email: Option<EmailClaim>,
     /// Equal for tokens of one issuer and client that all have, or all lack, the `email` scope.
     pub email_source: u32,
-    /// The times that decide whether a revocation covers the token.
+    /// Decides whether a revocation covers the token.
     pub issued: Issued,
     /// Expiry of the token, in milliseconds since the Unix epoch.
     pub exp_ms: u64,
@@ -453,7 +453,8 @@ impl Verifier {
         let latest = now_ms.saturating_add(SKEW_S * 1000);
         let nbf_ms = payload.nbf.map_or(Ok(0), |at| to_millis("nbf", at))?;
         let issued_ms = to_millis("iat", payload.iat)?;
-        if issued_ms > latest || nbf_ms > latest {
+        // A bot cannot renew a token that was signed while the clock was ahead.
+        if (issued_ms > latest && !is_bot_issuer) || nbf_ms > latest {
             return Err(AuthError::NotYetValid);
         }
         if exp_ms <= now_ms {
@@ -475,7 +476,13 @@ impl Verifier {
             TokenKind::Identity => {
                 let issued_ms = account_claim("login_ms").unwrap_or(issued_ms);
                 let device_ms = if device.is_some() { issued_ms } else { now_ms };
-                Issued { user_ms: issued_ms, device_ms }
+                let generation = claims["generation"].as_u64().unwrap_or(UNNUMBERED);
+                Issued {
+                    user_ms: issued_ms,
+                    device_ms,
+                    generation: (is_account_issuer || is_bot_issuer).then_some(generation),
+                    login: account_claim("login").or_else(|| account_claim("login_ms")),
+                }
             }
             TokenKind::Stream => {
                 Issued::deserialize(&claims["issued"]).map_err(|_| AuthError::Claim("issued"))?

@@ -2,14 +2,14 @@
 //! atomically.
 
 use serde::{Deserialize, Serialize};
-use wire::revocation::Grant;
+use wire::revocation::{Cutoffs, Grant, Logins, next_number};
 use wire::{DeviceId, Subject, UserId};
 
 use crate::credentials::digest;
 use crate::ledger_key::LedgerKey;
 use crate::login::Login;
 
-/// A further login ends the one that was used least recently.
+/// A further login replaces an ended one, or else the one that was used least recently.
 const LOGINS_MAX: usize = 64;
 const RECENT_DEVICES_MAX: usize = 8;
 
@@ -22,7 +22,9 @@ pub(crate) struct Account {
     pub(crate) is_pending: bool,
     /// The hash, or `None` if a restore could not decrypt the latest one.
     pub(crate) password: Option<String>,
-    pub(crate) password_ms: u64,
+    /// Orders the passwords for a restore.
+    #[serde(rename = "password_ms")]
+    pub(crate) password_version: u64,
     #[serde(default = "LedgerKey::generate")]
     pub(crate) ledger_key: LedgerKey,
     /// The time of the last role change that has reached the edges and the ledger.
@@ -30,8 +32,8 @@ pub(crate) struct Account {
     pub(crate) roles_ms: u64,
     pub(crate) reset: Option<ResetCode>,
     pub(crate) logins: Vec<Login>,
-    /// The ids of the latest logins that were revoked. Their devices should delete their data,
-    /// unlike those whose login has expired, ended with a password change or was lost in a restore.
+    /// The ids of the latest logins whose devices were signed out or removed, and so must delete
+    /// their data.
     #[serde(default)]
     pub(crate) signed_out: Vec<String>,
     /// The hashes of the devices that signed in last, which stay known after a logout.
@@ -39,7 +41,9 @@ pub(crate) struct Account {
     pub(crate) recent_devices: Vec<String>,
     /// A transactional outbox: the events that other tables may not reflect yet.
     pub(crate) follow_ups: Vec<FollowUp>,
-    pub(crate) clock_ms: u64,
+    /// The highest number of a login or a password.
+    #[serde(rename = "clock_ms")]
+    pub(crate) last_number: u64,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -63,9 +67,23 @@ pub(crate) struct Grantor {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FollowUp {
-    Registered { invitation: String, is_setup: bool, display_name: String },
-    PasswordSet { ts_ms: u64, spared_ms: Option<u64>, encrypted_hash: String },
-    LoggedOut { ts_ms: u64, login_ms: u64, device: DeviceId },
+    Registered {
+        invitation: String,
+        is_setup: bool,
+        display_name: String,
+    },
+    PasswordSet {
+        ts_ms: u64,
+        /// Releases 0.2.0 and 0.3.0 used `ts_ms` instead.
+        version: Option<u64>,
+        #[serde(default)]
+        is_reset: bool,
+        encrypted_hash: String,
+    },
+    LoggedOut {
+        ts_ms: u64,
+        device: DeviceId,
+    },
 }
 
 impl Account {
@@ -76,7 +94,7 @@ impl Account {
             created_ms: now_ms,
             is_pending: true,
             password: Some(password),
-            password_ms: now_ms,
+            password_version: 0,
             ledger_key: LedgerKey::generate(),
             roles_ms: 0,
             reset: None,
@@ -84,14 +102,20 @@ impl Account {
             signed_out: Vec::new(),
             recent_devices: Vec::new(),
             follow_ups: Vec::new(),
-            clock_ms: now_ms,
+            last_number: 0,
         }
     }
 
-    /// Returns a time after all earlier ones of this account, even if the clocks of nodes differ.
-    pub(crate) fn tick(&mut self, now_ms: u64) -> u64 {
-        self.clock_ms = now_ms.max(self.clock_ms + 1);
-        self.clock_ms
+    /// Returns the number for a new login or password.
+    pub(crate) fn take_number(&mut self, now_ms: u64) -> u64 {
+        self.last_number = next_number(self.last_number, now_ms);
+        self.last_number
+    }
+
+    /// Returns the state of the logins, for the edges.
+    pub(crate) fn login_states(&self) -> Logins {
+        let active = self.logins.iter().filter(|login| !login.has_ended);
+        Logins { last: self.last_number, active: active.map(Login::number).collect() }
     }
 
     pub(crate) fn login(&self, id: &str) -> Option<&Login> {
@@ -99,7 +123,7 @@ impl Account {
     }
 
     pub(crate) fn has_device(&self, device: &DeviceId) -> bool {
-        self.logins.iter().any(|login| login.device == *device)
+        self.logins.iter().any(|login| !login.has_ended && login.device == *device)
     }
 
     pub(crate) fn knows_device(&self, device: &DeviceId) -> bool {
@@ -108,12 +132,18 @@ impl Account {
 
     pub(crate) fn add_login(&mut self, new: Login) {
         let now_ms = new.started_ms;
-        let expired = self.logins.iter().find(|login| login.has_expired(now_ms));
-        // A device that signs in repeatedly must not displace the others.
-        let oldest = self.logins.iter().min_by_key(|it| (it.device != new.device, it.refreshed_ms));
-        let surplus = oldest.filter(|_| self.logins.len() >= LOGINS_MAX);
-        if let Some(id) = expired.or(surplus).map(|login| login.id.clone()) {
+        let expired = self.logins.iter().find(|it| !it.has_ended && it.has_expired(now_ms));
+        if let Some(id) = expired.map(|login| login.id.clone()) {
             self.end_login(&id, now_ms);
+        }
+        self.logins
+            .retain(|it| !(it.has_ended && it.device == new.device && it.has_expired(now_ms)));
+        // A device that signs in repeatedly must not displace the others.
+        let rank = |it: &&Login| (!it.has_ended, it.device != new.device, it.refreshed_ms);
+        let surplus =
+            self.logins.iter().min_by_key(rank).filter(|_| self.logins.len() >= LOGINS_MAX);
+        if let Some(id) = surplus.map(|login| login.id.clone()) {
+            self.remove_login(&id, now_ms);
         }
         let hash = digest(new.device.as_str());
         self.recent_devices.retain(|other| *other != hash);
@@ -123,37 +153,50 @@ impl Account {
     }
 
     pub(crate) fn end_login(&mut self, id: &str, ts_ms: u64) {
-        let Some(index) = self.logins.iter().position(|login| login.id == id) else { return };
-        let Login { started_ms, device, .. } = self.logins.remove(index);
-        self.follow_ups.push(FollowUp::LoggedOut { ts_ms, login_ms: started_ms, device });
+        if let Some(login) = self.logins.iter_mut().find(|it| it.id == id && !it.has_ended) {
+            login.has_ended = true;
+            self.follow_ups.push(FollowUp::LoggedOut { ts_ms, device: login.device.clone() });
+        }
     }
 
-    pub(crate) fn sign_out(&mut self, is_revoked: impl Fn(&Login) -> bool) {
-        let revoked = self.logins.iter().filter(|login| is_revoked(login));
-        self.signed_out.extend(revoked.map(|login| login.id.clone()));
+    /// Ends a login and forgets it.
+    pub(crate) fn remove_login(&mut self, id: &str, ts_ms: u64) {
+        self.end_login(id, ts_ms);
+        self.logins.retain(|login| login.id != id);
+    }
+
+    /// Ends the logins whose numbers are selected. The caller publishes the result.
+    pub(crate) fn end_logins(&mut self, is_selected: impl Fn(u64) -> bool) {
+        for login in &mut self.logins {
+            login.has_ended |= is_selected(login.number());
+        }
+    }
+
+    /// Brings the logins up to date with the user's revocations.
+    pub(crate) fn apply(&mut self, cutoffs: Option<&Cutoffs>) {
+        self.last_number = self.last_number.max(cutoffs.map_or(0, |it| it.logins.last));
+        let signed_out = self.logins.extract_if(.., |login| login.is_signed_out(cutoffs));
+        self.signed_out.extend(signed_out.map(|login| login.id));
         let surplus = self.signed_out.len().saturating_sub(LOGINS_MAX);
         self.signed_out.drain(..surplus);
-        self.logins.retain(|login| !is_revoked(login));
+        for login in &mut self.logins {
+            login.has_ended = login.end(cutoffs).is_some();
+        }
     }
 
-    /// Replaces the password. This ends the reset code, and all logins but the spared one.
-    pub(crate) fn set_password(
-        &mut self,
-        hash: Option<String>,
-        spared_ms: Option<u64>,
-        ts_ms: u64,
-    ) {
+    /// Replaces the password, which ends the reset code.
+    pub(crate) fn set_password(&mut self, hash: Option<String>, version: u64) {
         self.password = hash;
-        self.password_ms = ts_ms;
-        self.clock_ms = self.clock_ms.max(ts_ms);
-        self.reset.take_if(|code| code.created_ms < ts_ms);
-        self.sign_out(|login| Some(login.started_ms) != spared_ms);
+        self.password_version = version;
+        self.last_number = self.last_number.max(version);
+        self.reset = None;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use wire::RegionId;
+    use wire::revocation::Issued;
 
     use super::*;
 
@@ -167,25 +210,26 @@ mod tests {
 
     /// Returns the id of the new login.
     fn sign_in(account: &mut Account, name: &str, started_ms: u64) -> String {
-        let login = Login::new(&started_ms.to_string(), device(name), RegionId(1), started_ms);
+        let login =
+            Login::new(&started_ms.to_string(), device(name), RegionId(1), Issued::at(started_ms));
         let id = login.id.clone();
         account.add_login(login);
         id
     }
 
     #[test]
-    fn the_clock_advances_even_if_a_node_is_behind() {
+    fn numbers_rise_even_if_a_node_is_behind() {
         let mut account = account();
-        assert_eq!([100, 50, 200].map(|now_ms| account.tick(now_ms)), [101, 102, 200]);
+        assert_eq!([100, 50, 200].map(|now_ms| account.take_number(now_ms)), [100, 101, 200]);
     }
 
     #[test]
     fn a_logout_ends_one_login_and_its_device_stays_known() {
         let mut account = account();
         let (phone, laptop) = (sign_in(&mut account, "phone", 1), sign_in(&mut account, "pc", 2));
-        account.end_login(&phone, 3);
+        account.remove_login(&phone, 3);
         assert!(account.login(&phone).is_none() && account.login(&laptop).is_some());
-        let logged_out = FollowUp::LoggedOut { ts_ms: 3, login_ms: 1, device: device("phone") };
+        let logged_out = FollowUp::LoggedOut { ts_ms: 3, device: device("phone") };
         assert!(account.follow_ups == [logged_out]);
         let devices = ["phone", "pc", "other"].map(device);
         assert_eq!(devices.each_ref().map(|it| account.has_device(it)), [false, true, false]);
@@ -204,17 +248,16 @@ mod tests {
     }
 
     #[test]
-    fn a_new_password_ends_the_other_logins_and_an_earlier_reset_code() {
-        for (created_ms, is_code_kept) in [(199, false), (200, true), (201, true)] {
-            let mut account = account();
-            let (phone, laptop) =
-                (sign_in(&mut account, "phone", 1), sign_in(&mut account, "pc", 2));
-            account.reset = Some(ResetCode { hash: String::new(), created_ms, grantor: None });
-            account.set_password(Some("new".to_owned()), Some(2), 200);
-            assert_eq!(account.password.as_deref(), Some("new"));
-            assert_eq!(account.reset.is_some(), is_code_kept);
-            assert!(account.login(&phone).is_none() && account.login(&laptop).is_some());
-            assert_eq!(account.signed_out, [phone]);
+    fn an_ended_login_is_kept_until_an_active_one_needs_its_place() {
+        let mut account = account();
+        let (laptop, phone) = (sign_in(&mut account, "pc", 1), sign_in(&mut account, "phone", 2));
+        account.end_logins(|number| number == 2);
+        assert_eq!(account.login_states().active, [1].into());
+        for number in 3..=LOGINS_MAX as u64 + 1 {
+            assert!(account.login(&phone).is_some());
+            sign_in(&mut account, "tablet", number);
         }
+        assert!(account.login(&phone).is_none() && account.login(&laptop).is_some());
+        assert!(account.follow_ups.is_empty());
     }
 }

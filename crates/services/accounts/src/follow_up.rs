@@ -41,18 +41,19 @@ impl Accounts<'_> {
                         self.own_default_group(user).await?;
                     }
                 }
-                FollowUp::PasswordSet { ts_ms, spared_ms, encrypted_hash } => {
-                    let scope = AccountScope::AllExcept(*spared_ms);
+                FollowUp::PasswordSet { ts_ms, version, is_reset, encrypted_hash } => {
+                    let (version, logins) = (version.unwrap_or(*ts_ms), account.login_states());
+                    let scope = AccountScope::Password { version, logins };
                     let hash = Some(encrypted_hash.clone());
                     revocation = Some(self.revoke(user, scope, hash, *ts_ms).await?);
-                    let detail = json!({"user_id": user, "reset": spared_ms.is_none()});
+                    let detail = json!({"user_id": user, "reset": is_reset});
                     self.audit(*ts_ms, Some(user), "account.password", detail).await?;
                 }
-                FollowUp::LoggedOut { ts_ms, login_ms, device } => {
-                    let scope = AccountScope::Login(*login_ms);
+                FollowUp::LoggedOut { ts_ms, device } => {
+                    let scope = AccountScope::Logout(account.login_states());
                     revocation = Some(self.revoke(user, scope, None, *ts_ms).await?);
                     // An outage of the push service must not prevent logins. It also checks the
-                    // revocation, for as long as that is listed.
+                    // revocation.
                     if !account.has_device(device)
                         && let Err(error) = self.stop_push(user, device).await
                     {

@@ -16,24 +16,24 @@ impl LedgerKey {
         Self(rand::random())
     }
 
-    /// The time of the change is authenticated, so that an old password cannot pass for a new one.
-    pub(crate) fn encrypt(&self, hash: &str, ts_ms: u64) -> String {
+    /// The version is authenticated, so that an old password cannot pass for a new one.
+    pub(crate) fn encrypt(&self, hash: &str, version: u64) -> String {
         let random: [u8; NONCE_LEN] = rand::random();
         let nonce = Nonce::assume_unique_for_key(random);
         let mut bytes = hash.as_bytes().to_vec();
         self.cipher()
-            .seal_in_place_append_tag(nonce, Aad::from(ts_ms.to_be_bytes()), &mut bytes)
+            .seal_in_place_append_tag(nonce, Aad::from(version.to_be_bytes()), &mut bytes)
             .expect("a hash is shorter than the cipher's limit");
         BASE64.encode(&[random.as_slice(), bytes.as_slice()].concat())
     }
 
-    /// Returns `None` if the text was altered, or belongs to another account or time.
-    pub(crate) fn decrypt(&self, text: &str, ts_ms: u64) -> Option<String> {
+    /// Returns `None` if the text was altered, or belongs to another account or version.
+    pub(crate) fn decrypt(&self, text: &str, version: u64) -> Option<String> {
         let mut bytes = BASE64.decode(text.as_bytes()).ok()?;
         let (random, ciphertext) = bytes.split_first_chunk_mut::<NONCE_LEN>()?;
         let nonce = Nonce::assume_unique_for_key(*random);
-        let time = Aad::from(ts_ms.to_be_bytes());
-        let hash = self.cipher().open_in_place(nonce, time, ciphertext).ok()?;
+        let aad = Aad::from(version.to_be_bytes());
+        let hash = self.cipher().open_in_place(nonce, aad, ciphertext).ok()?;
         String::from_utf8(hash.to_vec()).ok()
     }
 
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_decrypts_only_for_its_account_and_time() {
+    fn a_hash_decrypts_only_for_its_account_and_version() {
         let key = LedgerKey::generate();
         let text = key.encrypt("hash", 1);
         assert_eq!(key.decrypt(&text, 1).as_deref(), Some("hash"));

@@ -118,6 +118,7 @@ impl Handler for Api {
             "devices" => accounts.devices(call).await,
             "change_password" => accounts.change_password(attempts, call).await,
             "create_reset" => accounts.create_reset(call).await,
+            "resume_reset" => accounts.resume_reset(call).await,
             "reset" => accounts.reset(attempts, call).await,
             "invite" => accounts.invite(call).await,
             "invitations" => accounts.list_invitations(call).await,

@@ -5,12 +5,11 @@ use service::decisions::{Decision, Entry};
 use service::staff::{self, Staff};
 use service::{Call, Reply, bad_request, revocations};
 use wire::command::Refusal;
-use wire::revocation::AccountScope;
+use wire::revocation::{AccountScope, Cause};
 use wire::{Subject, UserId};
 
 use crate::account::Account;
 use crate::invitations::Invitation;
-use crate::login::Login;
 use crate::tables::{Accounts, GRANTORS, USERS};
 
 #[boxed_async]
@@ -67,32 +66,30 @@ impl Accounts<'_> {
         let Some(Account { user, roles_ms, ledger_key, .. }) = self.find(subject).await? else {
             return Ok(());
         };
-        match scope {
-            AccountScope::Login(login_ms) => {
-                let end = |account: &mut Account| {
-                    account.logins.retain(|login| login.started_ms != login_ms);
-                    Ok(())
-                };
-                self.update(&user, end).await.map(drop)
-            }
-            AccountScope::AllExcept(spared_ms) => {
+        let cutoffs = revocations::find(self.context, self.tenant, subject).await?;
+        let set_password = |account: &mut Account, version| {
+            if account.password_version < version {
                 // If the entry was tampered with, the old password must still stop working.
-                let hash = encrypted_hash.and_then(|text| ledger_key.decrypt(&text, ts_ms));
-                let cutoffs = revocations::find(self.context, self.tenant, subject).await?;
-                let is_removed = |login: &Login| {
-                    cutoffs
-                        .as_ref()
-                        .is_some_and(|it| login.started_ms < it.removed_ms(&login.device))
-                };
+                let hash = encrypted_hash.as_ref().and_then(|it| ledger_key.decrypt(it, version));
+                account.set_password(hash, version);
+            }
+            Ok(())
+        };
+        match scope {
+            // The restore has repeated their revocations, which end the logins.
+            AccountScope::Logout(_) | AccountScope::Login(_) | AccountScope::Deactivation => Ok(()),
+            AccountScope::Password { version, .. } => {
+                self.update(&user, |account| set_password(account, version)).await.map(drop)
+            }
+            AccountScope::AllExcept(_) => {
+                // Its cutoff looks like that of a sign-out, which would wipe the other devices.
                 let replace = |account: &mut Account| {
-                    if account.password_ms < ts_ms {
-                        if let Some(login_ms) = spared_ms {
-                            // Unlike a reset, a change lets other devices keep their encryption keys.
-                            account.logins.retain(|it| it.started_ms == login_ms || is_removed(it));
-                        }
-                        account.set_password(hash.clone(), spared_ms, ts_ms);
+                    if account.password_version < ts_ms {
+                        account
+                            .logins
+                            .retain(|it| it.end(cutoffs.as_ref()) != Some(Cause::SignedOut));
                     }
-                    Ok(())
+                    set_password(account, ts_ms)
                 };
                 self.update(&user, replace).await.map(drop)
             }

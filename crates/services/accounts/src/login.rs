@@ -11,7 +11,7 @@
 use data_encoding::HEXLOWER;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
-use wire::revocation::{Cutoffs, Issued};
+use wire::revocation::{Cause, Cutoffs, Issued, UNNUMBERED};
 use wire::{DeviceId, RegionId, Subject};
 
 use crate::credentials::digest;
@@ -25,7 +25,14 @@ pub(crate) struct Login {
     pub(crate) id: String,
     pub(crate) device: DeviceId,
     pub(crate) region: RegionId,
-    /// Unique within the account. Revocations take it as the time of issue of all its tokens.
+    /// Unique within the account. Releases 0.2.0 and 0.3.0 used `started_ms` instead.
+    number: Option<u64>,
+    /// The user's [generation](wire::revocation) when it started.
+    #[serde(default)]
+    user_generation: u64,
+    /// An ended login is kept, so that its device can still be told to delete its data.
+    #[serde(default)]
+    pub(crate) has_ended: bool,
     pub(crate) started_ms: u64,
     pub(crate) refreshed_ms: u64,
     key: String,
@@ -52,13 +59,16 @@ impl RefreshToken {
 }
 
 impl Login {
-    pub(crate) fn new(secret: &str, device: DeviceId, region: RegionId, started_ms: u64) -> Self {
+    pub(crate) fn new(secret: &str, device: DeviceId, region: RegionId, issued: Issued) -> Self {
         Self {
             id: digest(secret),
             device,
             region,
-            started_ms,
-            refreshed_ms: started_ms,
+            number: issued.login,
+            user_generation: issued.generation.unwrap_or(UNNUMBERED),
+            has_ended: false,
+            started_ms: issued.user_ms,
+            refreshed_ms: issued.user_ms,
             key: service::random_hex(),
             generation: 0,
         }
@@ -78,13 +88,29 @@ impl Login {
             && hmac::verify(&self.hmac_key(), signed.as_bytes(), &token.tag).is_ok()
     }
 
+    pub(crate) fn number(&self) -> u64 {
+        self.number.unwrap_or(self.started_ms)
+    }
+
+    /// Returns the age that all its tokens have.
+    pub(crate) fn issued(&self) -> Issued {
+        let (generation, login) = (Some(self.user_generation), Some(self.number()));
+        Issued { generation, login, ..Issued::at(self.started_ms) }
+    }
+
     pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
         now_ms >= (self.refreshed_ms + IDLE_MS).min(self.started_ms + LIFETIME_MS)
     }
 
-    pub(crate) fn is_revoked(&self, cutoffs: Option<&Cutoffs>) -> bool {
-        let issued = Issued { user_ms: self.started_ms, device_ms: self.started_ms };
-        cutoffs.is_some_and(|it| it.token_cause(Some(&self.device), issued).is_some())
+    /// Returns why the login no longer works, unless it has only expired.
+    pub(crate) fn end(&self, cutoffs: Option<&Cutoffs>) -> Option<Cause> {
+        let cause = cutoffs.and_then(|it| it.cause(Some(&self.device), self.issued()));
+        cause.or(self.has_ended.then_some(Cause::LoginEnded))
+    }
+
+    /// Returns whether its device must delete its data, even if the login had ended before.
+    pub(crate) fn is_signed_out(&self, cutoffs: Option<&Cutoffs>) -> bool {
+        matches!(self.end(cutoffs), Some(Cause::SignedOut | Cause::DeviceRemoved))
     }
 
     /// Replaces one of this login's tokens. Returns `false` if its successor has been used. Until then
@@ -95,7 +121,8 @@ impl Login {
             return false;
         }
         self.generation = successor;
-        self.refreshed_ms = now_ms;
+        // A clock that is briefly far behind must not make the login look idle.
+        self.refreshed_ms = now_ms.max(self.refreshed_ms.saturating_sub(IDLE_MS / 4));
         true
     }
 
@@ -109,7 +136,7 @@ mod tests {
     use super::*;
 
     fn login() -> Login {
-        Login::new("secret", DeviceId::new("phone").unwrap(), RegionId(1), 0)
+        Login::new("secret", DeviceId::new("phone").unwrap(), RegionId(1), Issued::at(0))
     }
 
     fn current(login: &Login) -> RefreshToken {
@@ -134,6 +161,14 @@ mod tests {
         assert!(backup.has_issued(&current(&login)) && backup.rotate(&current(&login), 1));
         assert!(!backup.rotate(&first, 2));
         assert!(!backup.has_issued(&RefreshToken { generation: 2, ..first }));
+    }
+
+    #[test]
+    fn a_login_survives_a_refresh_while_the_clock_is_far_behind() {
+        let now_ms = 10 * LIFETIME_MS;
+        let mut login = Login { started_ms: now_ms, refreshed_ms: now_ms, ..login() };
+        assert!(!login.has_expired(0) && login.rotate(&current(&login), 0));
+        assert!(!login.has_expired(now_ms));
     }
 
     #[test]

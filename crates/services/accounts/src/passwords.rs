@@ -36,7 +36,7 @@ impl Accounts<'_> {
         // With `unauthenticated`, clients would discard their token.
         let wrong = || Refusal::new(ErrorCode::Forbidden, "the current password is wrong");
         let (actor, address) = (call.actor()?, address_of(&call));
-        let login_ms = call.issued()?.user_ms;
+        let own_login = call.issued()?.login;
         let ChangePassword { current, password } = call.json().await?;
         let before = self.require(actor.user.to_string()).await?;
         self.follow_up(&before).await?;
@@ -51,14 +51,9 @@ impl Accounts<'_> {
             return Err(wrong());
         }
         let hash = Hasher::acquire(self.tenant, &address).await?.hash(password).await?;
-        let subject = self.subject(&actor.user);
-        let cutoffs = revocations::find(self.context, self.tenant, &subject).await?;
         let change = |account: &mut Account| {
             if account.password == before.password {
-                // Only devices that were already removed must delete their encryption keys.
-                account.sign_out(|login| login.is_revoked(cutoffs.as_ref()));
-                account.logins.retain(|login| login.started_ms == login_ms);
-                replace_password(account, &hash, Some(login_ms));
+                replace_password(account, &hash, own_login);
             }
             if account.password.as_ref() == Some(&hash) { Ok(()) } else { Err(wrong()) }
         };
@@ -91,16 +86,36 @@ impl Accounts<'_> {
         self.audit(unix_ms(), by.as_ref(), "account.reset", json!({"user_id": user})).await?;
         let subject = self.subject(user);
         let code = format!("{subject}-{}", service::random_hex());
+        let created_ms = unix_ms();
         let store = |account: &mut Account| {
-            let created_ms = account.tick(unix_ms());
             account.reset =
                 Some(ResetCode { hash: digest(&code), created_ms, grantor: grantor.clone() });
             Ok(())
         };
-        let created_ms = self.update(user, store).await?.clock_ms;
+        self.update(user, store).await?;
         decisions::record(self.context, self.tenant, created_ms, Decision::ResetCode { subject })
             .await?;
         Ok(self.with_link(public_url, "reset", code, created_ms + RESET_TTL_MS))
+    }
+
+    /// `POST /v1/accounts/{user}/reset/resume`. The caller becomes the code's grantor.
+    pub(crate) async fn resume_reset(&self, call: Call) -> Result<Reply, Refusal> {
+        let admin = Admin::of(&call)?;
+        let Account { user, reset, .. } = self.require(call.path(0)?.to_owned()).await?;
+        let ResetCode { hash, .. } = reset
+            .filter(is_current)
+            .ok_or_else(|| Refusal::new(ErrorCode::NotFound, "the account has no reset link"))?;
+        let grantor = self.grantor(&admin).await?;
+        let detail = json!({"user_id": user, "resumed": true});
+        self.audit(unix_ms(), Some(&admin.actor.user), "account.reset", detail).await?;
+        let resume = |account: &mut Account| {
+            if let Some(reset) = account.reset.as_mut().filter(|it| it.hash == hash) {
+                reset.grantor = Some(grantor.clone());
+            }
+            Ok(())
+        };
+        self.update(&user, resume).await?;
+        Ok(Reply::empty())
     }
 
     /// `POST /v1/password-resets`
@@ -133,31 +148,47 @@ impl Accounts<'_> {
         let Some(subject) = subject else { return Ok(None) };
         let Some(account) = self.find(&subject).await? else { return Ok(None) };
         self.follow_up(&account).await?;
-        let Some(reset) = matching(&account, code) else { return Ok(None) };
-        if let Some(grantor) = &reset.grantor {
-            // Reset codes are not listed, so the removal of a lost device must end those that a thief
-            // may have issued. A device that removes itself is only logging out.
-            let cutoffs = revocations::find(self.context, self.tenant, &grantor.subject).await?;
-            let is_revoked =
-                cutoffs.is_some_and(|it| it.has_remote_removal_since(reset.created_ms));
-            if is_revoked || !self.may_grant(grantor).await? {
-                return Ok(None);
-            }
-        }
-        Ok(Some(account))
+        let is_usable =
+            matching(&account, code).is_some() && !self.is_reset_paused(&account).await?;
+        Ok(is_usable.then_some(account))
+    }
+
+    /// Returns whether the account has a reset code that is rejected because of its grantor.
+    pub(crate) async fn is_reset_paused(&self, account: &Account) -> Result<bool, Refusal> {
+        let reset = account.reset.as_ref().filter(|it| is_current(it));
+        let Some(ResetCode { created_ms, grantor: Some(grantor), .. }) = reset else {
+            return Ok(false);
+        };
+        // A thief may have used any of the grantor's devices. One that removes itself is only
+        // logging out.
+        let cutoffs = revocations::find(self.context, self.tenant, &grantor.subject).await?;
+        let is_revoked = cutoffs
+            .is_some_and(|it| it.has_remote_removal_since(*created_ms, grantor.grant.generation));
+        Ok(is_revoked || !self.may_grant(grantor).await?)
     }
 }
 
-fn matching<'a>(account: &'a Account, code: &str) -> Option<&'a ResetCode> {
-    let reset = account.reset.as_ref()?;
-    (reset.hash == digest(code) && unix_ms() < reset.created_ms + RESET_TTL_MS).then_some(reset)
+/// A date that is far in the future does not prolong a code.
+fn is_current(reset: &ResetCode) -> bool {
+    unix_ms().abs_diff(reset.created_ms) < RESET_TTL_MS
 }
 
-fn replace_password(account: &mut Account, hash: &str, spared_ms: Option<u64>) {
-    let ts_ms = account.tick(unix_ms());
-    account.set_password(Some(hash.to_owned()), spared_ms, ts_ms);
-    let encrypted_hash = account.ledger_key.encrypt(hash, ts_ms);
-    account.follow_ups.push(FollowUp::PasswordSet { ts_ms, spared_ms, encrypted_hash });
+fn matching<'a>(account: &'a Account, code: &str) -> Option<&'a ResetCode> {
+    account.reset.as_ref().filter(|reset| reset.hash == digest(code) && is_current(reset))
+}
+
+/// Ends all logins but the caller's own. A reset has none.
+fn replace_password(account: &mut Account, hash: &str, own_login: Option<u64>) {
+    let ts_ms = unix_ms();
+    let version = account.take_number(ts_ms);
+    account.set_password(Some(hash.to_owned()), version);
+    account.end_logins(|number| Some(number) != own_login);
+    account.follow_ups.push(FollowUp::PasswordSet {
+        ts_ms,
+        version: Some(version),
+        is_reset: own_login.is_none(),
+        encrypted_hash: account.ledger_key.encrypt(hash, version),
+    });
 }
 
 #[cfg(test)]

@@ -6,11 +6,11 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 use service::staff::{self, Staff};
 use service::suspensions::{Suspension, Suspensions};
-use service::{Call, Reply, audit, bad_request, sanctions};
+use service::{Call, Reply, audit, bad_request, revocations, sanctions};
 use tasks::clock::unix_ms;
 use wire::client::accounts::{AccountEntry, AccountsResponse, PatchAccount};
 use wire::command::Refusal;
-use wire::revocation::TokenRevocation;
+use wire::revocation::{AccountScope, TokenRevocation};
 use wire::service::{REVOCATION_HEADER, TENANT_ROLES};
 use wire::{ErrorCode, UserId};
 
@@ -49,12 +49,17 @@ impl Accounts<'_> {
         if let Some(deactivated) = deactivated.filter(|_| admin.actor.user != account.user) {
             admin.confirm(&staff)?;
             self.set_deactivated(&admin, &account.user, deactivated).await?;
+            if deactivated {
+                // A reactivation must revive no token.
+                let (subject, scope) = (self.subject(&account.user), AccountScope::Deactivation);
+                let ending = TokenRevocation::for_account(subject, scope, unix_ms());
+                revocation = Some(revocations::issue(self.context, self.tenant, ending).await?);
+            }
         }
         let entry = self.entry(&account, &staff).await?;
         Ok(Reply::json(200, &entry).header(REVOCATION_HEADER, json!(revocation)))
     }
 
-    /// The edge signs the user out, so that a reactivation revives no token.
     async fn set_deactivated(
         &self,
         admin: &Admin,
@@ -92,8 +97,8 @@ impl Accounts<'_> {
                 staff.require_other_admin(user, admins)?;
             }
             admin.confirm(staff)?;
-            // The hooks service compares this time with the start of the user's logins.
-            staff.assign(user, &roles, unix_ms().max(account.clock_ms + 1))
+            // An unnumbered grant is demoted only by a time after the start of its login.
+            staff.assign(user, &roles, unix_ms().max(account.last_number + 1))
         };
         let update = Box::pin(Staff::update(self.context, self.tenant, assign));
         let detail = json!({"user_id": user, "roles": roles});
@@ -123,6 +128,7 @@ impl Accounts<'_> {
             username: account.username.clone(),
             roles: staff.roles_of(&account.user),
             deactivated: suspensions.is_deactivated(&account.user).await?,
+            reset_paused: self.is_reset_paused(account).await?,
         })
     }
 }

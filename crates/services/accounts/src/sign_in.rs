@@ -14,7 +14,7 @@ use wire::ErrorCode;
 use wire::client::accounts::{LoginRequest, RefreshRequest};
 use wire::client::http::DeviceView;
 use wire::command::Refusal;
-use wire::revocation::Cutoffs;
+use wire::revocation::{Cutoffs, FIRST_GENERATION, Issued};
 use wire::service::LoginGrant;
 
 use crate::account::Account;
@@ -58,23 +58,19 @@ impl Accounts<'_> {
         let account = account.filter(|_| is_correct).ok_or_else(wrong)?;
         self.follow_up(&account).await?;
         let standing = self.standing(&account).await?;
-        // A revocation covers the rest of its second, and its edge may have a faster clock.
         let cutoffs = standing.cutoffs.as_ref();
-        let valid_from_ms = cutoffs.map_or(0, |cutoffs| cutoffs.valid_from_ms(Some(&device)));
+        let generation = Some(cutoffs.map_or(FIRST_GENERATION, Cutoffs::generation));
         let secret = service::random_hex();
         let add = |account: &mut Account| {
             if account.password != hash {
                 return Err(wrong());
             }
             if account.login(&digest(&secret)).is_none() {
-                let started_ms = account.tick(unix_ms().max(valid_from_ms));
-                account.sign_out(|login| login.is_revoked(cutoffs));
-                account.add_login(Login::new(
-                    &secret,
-                    device.clone(),
-                    self.context.node.region,
-                    started_ms,
-                ));
+                account.apply(cutoffs);
+                let (now_ms, region) = (unix_ms(), self.context.node.region);
+                let login = Some(account.take_number(now_ms));
+                let issued = Issued { generation, login, ..Issued::at(now_ms) };
+                account.add_login(Login::new(&secret, device.clone(), region, issued));
             }
             Ok(())
         };
@@ -104,14 +100,14 @@ impl Accounts<'_> {
             }
             Err(refusal) => return Err(refusal),
         };
-        if account.login(&id).is_some_and(|login| login.is_revoked(standing.cutoffs.as_ref())) {
-            // The cause may be a password change since the account was read.
+        if account.login(&id).is_some_and(|login| login.end(standing.cutoffs.as_ref()).is_some()) {
             return self.unless_signed_out(&refresh_token, ended()).await;
         }
         let mut is_reused = false;
         let rotate = |account: &mut Account| {
             let now_ms = unix_ms();
-            let Some(login) = account.logins.iter_mut().find(|it| it.id == id) else {
+            let Some(login) = account.logins.iter_mut().find(|it| it.id == id && !it.has_ended)
+            else {
                 return Ok(());
             };
             let has_expired = login.has_expired(now_ms);
@@ -122,7 +118,7 @@ impl Accounts<'_> {
             Ok(())
         };
         let account = self.update(&account.user, rotate).await?;
-        if account.login(&id).is_some() {
+        if account.login(&id).is_some_and(|login| !login.has_ended) {
             attempts.record_success(&name_key(self.tenant, &account.username), &address);
             return self.grant(&account, &token.secret, standing);
         }
@@ -148,14 +144,15 @@ impl Accounts<'_> {
             return Ok(Reply::empty());
         };
         let end = |account: &mut Account| {
-            account.end_login(&digest(&token.secret), unix_ms());
+            account.remove_login(&digest(&token.secret), unix_ms());
             Ok(())
         };
         let account = self.update(&account.user, end).await?;
         self.follow_up(&account).await
     }
 
-    /// Lists the caller's logins for the edge's `GET /v1/devices`.
+    /// Lists the caller's logins for the edge's `GET /v1/devices`. A device whose login has ended
+    /// still has its data, so it stays listed.
     pub(crate) async fn devices(&self, call: Call) -> Result<Reply, Refusal> {
         let subject = self.subject(&call.actor()?.user);
         let (account, cutoffs) = tokio::try_join!(
@@ -163,7 +160,9 @@ impl Accounts<'_> {
             revocations::find(self.context, self.tenant, &subject)
         )?;
         let mut logins = account.map(|account| account.logins).unwrap_or_default();
-        logins.retain(|login| !login.has_expired(unix_ms()) && !login.is_revoked(cutoffs.as_ref()));
+        logins.retain(|login| {
+            !login.has_expired(unix_ms()) && !login.is_signed_out(cutoffs.as_ref())
+        });
         logins.sort_by_key(|login| Reverse(login.refreshed_ms));
         let view = |login: Login| DeviceView {
             device_id: login.device.to_string(),
@@ -193,7 +192,7 @@ impl Accounts<'_> {
         Ok(None)
     }
 
-    /// Returns `refusal`, unless the token's login was revoked or its account was erased.
+    /// Returns `refusal`, unless the token's login has ended or its account was erased.
     async fn unless_signed_out(
         &self,
         refresh_token: &str,
@@ -202,8 +201,12 @@ impl Accounts<'_> {
         let Some(token) = RefreshToken::parse(refresh_token) else { return Err(refusal) };
         let is_signed_out = if let Some(mut account) = self.find(&token.subject).await? {
             let cutoffs = revocations::find(self.context, self.tenant, &token.subject).await?;
-            account.sign_out(|login| login.is_revoked(cutoffs.as_ref()));
-            account.signed_out.contains(&digest(&token.secret))
+            account.apply(cutoffs.as_ref());
+            let id = digest(&token.secret);
+            if account.login(&id).is_some_and(|login| login.has_ended) {
+                return Err(ended());
+            }
+            account.signed_out.contains(&id)
         } else {
             // A server that was started on an empty directory by mistake has erased nobody.
             Staff::load(self.context, self.tenant).await?.changed_ms > 0
@@ -254,7 +257,7 @@ impl Accounts<'_> {
             name: standing.name,
             roles: standing.staff.roles_of(&account.user),
             roles_ms: standing.staff.changed_ms,
-            login_ms: login.started_ms,
+            issued: login.issued(),
             refresh_token: login.token(&self.subject(&account.user), secret),
         };
         Ok(Reply::json(200, &grant))

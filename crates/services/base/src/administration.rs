@@ -16,7 +16,7 @@ use crate::context::ServiceContext;
 use crate::suspensions::Barred;
 use crate::{audit, groups};
 
-const AUDIT_ACTION: &str = "group.administer";
+pub(crate) const AUDIT_ACTION: &str = "group.administer";
 /// An audit entry names at most this many users of each list.
 const SUBJECTS_MAX: usize = 100;
 const PAGE_ENTRIES: u16 = 256;
@@ -83,8 +83,11 @@ fn check_writable(barred: &Barred, id: ConversationId) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Returns the `detail` of a membership change. It names users by subject, which an erasure keeps.
+/// Returns the `detail` of a change. It names users by subject, which an erasure keeps.
 fn describe(tenant: &TenantId, id: ConversationId, change: &Administration) -> Option<Value> {
+    if let Administration::RevokeInvite(_) = change {
+        return Some(json!({"conversation_id": id, "invite": "revoked"}));
+    }
     let Administration::ChangeMembers { add, remove, roles } = change else { return None };
     let subjects = |users: &[UserId]| -> Vec<Subject> {
         users.iter().take(SUBJECTS_MAX).map(|user| Subject::of(tenant, user)).collect()

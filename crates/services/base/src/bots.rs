@@ -3,7 +3,7 @@
 
 use serde::Deserialize;
 use wire::command::Refusal;
-use wire::revocation::Grant;
+use wire::revocation::{Grant, UNNUMBERED};
 use wire::{TenantId, UserId};
 
 use crate::context::ServiceContext;
@@ -26,7 +26,7 @@ pub struct Bot {
 impl Bot {
     #[must_use]
     pub fn grant(&self) -> Grant {
-        self.grant.clone().unwrap_or_else(|| Grant::new(self.created_ms, None))
+        self.grant.clone().unwrap_or_else(|| Grant::new(self.created_ms, UNNUMBERED, None))
     }
 }
 

@@ -13,7 +13,7 @@ use wire::client::json::check_unique_fields;
 use wire::client::json::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
-use wire::revocation::{Grant, ISSUED_HEADER, Issued};
+use wire::revocation::{Grant, ISSUED_HEADER, Issued, UNNUMBERED};
 use wire::service::{CallHead, READ_HEADER};
 use wire::{ConversationId, ErrorCode, TenantId, UserId, ZoneId};
 
@@ -127,12 +127,9 @@ impl Call {
     /// # Errors
     /// Fails if no edge has authenticated a caller.
     pub fn grant(&self) -> Result<Grant, Refusal> {
-        let actor = self.actor()?;
-        // The token of a backend that acts for a user may be older than that user's last sign-out.
-        if actor.is_acting() {
-            return Ok(Grant::new(tasks::clock::unix_ms(), None));
-        }
-        Ok(Grant::new(self.issued()?.user_ms, actor.device))
+        let (actor, issued) = (self.actor()?, self.issued()?);
+        let device = if actor.is_acting() { None } else { actor.device };
+        Ok(Grant::new(issued.user_ms, issued.generation.unwrap_or(UNNUMBERED), device))
     }
 
     /// Returns `forbidden` unless the token's roles permit the action.

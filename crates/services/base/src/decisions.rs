@@ -147,10 +147,13 @@ pub enum Revocation {
         id: String,
         issued_ms: u64,
     },
-    /// Another admin replaced a bot's token, which ended its subscriptions.
+    /// Another admin resumed a bot or replaced its token.
     BotTakeover {
         bot: Subject,
         admin: Person,
+        /// The generation of that admin's token.
+        #[serde(default)]
+        generation: u64,
     },
 }
 
@@ -256,9 +259,16 @@ impl Decision {
             }
             Self::Revocation(Revocation::Demotion { .. }) => "subscription_demotions",
             Self::Revocation(Revocation::BotTakeover { .. }) => "bot_takeovers",
-            Self::TokenRevocation(_) => "token_revocations",
-            Self::Account { scope: AccountScope::Login(_), .. } => "logouts",
-            Self::Account { scope: AccountScope::AllExcept(_), .. } => "password_changes",
+            Self::TokenRevocation(_) | Self::Account { scope: AccountScope::Deactivation, .. } => {
+                "token_revocations"
+            }
+            Self::Account { scope: AccountScope::Logout(_) | AccountScope::Login(_), .. } => {
+                "logouts"
+            }
+            Self::Account {
+                scope: AccountScope::Password { .. } | AccountScope::AllExcept(_),
+                ..
+            } => "password_changes",
             Self::Account { scope: AccountScope::Roles(_), .. } => "account_roles",
             Self::ResetCode { .. } | Self::Invitation { .. } => "account_codes",
             Self::DeviceRemoval { .. } => "device_removals",

@@ -16,6 +16,7 @@
 //! | [`staff`] | the tenant roles of built-in accounts, and the protection of the last admin |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
 //! | [`administration`] | applies and audits a tenant admin's changes to any group |
+//! | [`paused_invites`] | lists and resumes the invite links that a revocation has paused |
 //! | [`revocations`] | the revoked tokens, which edges reject |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
@@ -54,6 +55,7 @@ pub mod listing;
 pub mod losses;
 mod nodes;
 mod owners;
+pub mod paused_invites;
 pub mod pools;
 pub mod profiles;
 mod progress;

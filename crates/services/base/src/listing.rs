@@ -52,7 +52,7 @@ pub async fn serve(context: &ServiceContext, mut call: Call) -> Result<Reply, Re
 
 /// Returns at most `limit` of a tenant's conversations, and the cursor of the next page.
 #[boxed_async]
-async fn page(
+pub(crate) async fn page(
     context: &ServiceContext,
     tenant: &TenantId,
     limit: u16,

@@ -4,11 +4,13 @@
 //! Entries never expire, because the identity provider decides how long a token lasts.
 
 use boxed_async::boxed_async;
+use tasks::clock::unix_ms;
 use wire::command::Refusal;
-use wire::revocation::{Cutoffs, TokenRevocation};
+use wire::revocation::{Cutoffs, FIRST_GENERATION, TokenRevocation, next_number};
 use wire::{Part, Subject, TenantId};
 
 use crate::context::ServiceContext;
+use crate::decisions::{self, Decision};
 use crate::table::Table;
 
 /// The table whose values are the name and the version of each partition in use.
@@ -21,6 +23,34 @@ const TABLES: u8 = 64;
 pub fn locate(partition: &str) -> Option<(String, Part)> {
     let (number, part) = partition.split_once('.')?;
     Some((table_name(number.parse().ok()?), Part(part.parse().ok()?)))
+}
+
+/// Numbers a new revocation, stores it and records it for a restore. Retrying is safe.
+#[boxed_async]
+pub async fn issue(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    mut revocation: TokenRevocation,
+) -> Result<TokenRevocation, Refusal> {
+    let last = generation(context, tenant, &revocation.subject).await? - 1;
+    revocation.number = next_number(last, unix_ms());
+    // An outage of the ledger must not delay the effect.
+    let decision = Decision::TokenRevocation(revocation.clone());
+    let (added, recorded) = tokio::join!(
+        add(context, tenant, &revocation),
+        decisions::record(context, tenant, unix_ms(), decision),
+    );
+    added.and(recorded).map(|()| revocation)
+}
+
+/// Returns the generation of a credential that the user is given now.
+#[boxed_async]
+pub async fn generation(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    subject: &Subject,
+) -> Result<u64, Refusal> {
+    Ok(find(context, tenant, subject).await?.map_or(FIRST_GENERATION, |it| it.generation()))
 }
 
 /// Stores a revocation. Idempotent. After an error, edges may not notice it until the next one.

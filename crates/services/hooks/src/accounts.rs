@@ -13,7 +13,7 @@ use wire::command::{Actor, Refusal};
 use wire::revocation::{Cutoffs, Grant};
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
-use crate::bot_table;
+use crate::{admins, bot_table};
 
 /// Maximum delay before a suspension, a revocation or their end takes effect.
 pub(crate) const LAG: Duration = Duration::from_secs(3);
@@ -45,9 +45,9 @@ impl Standing {
     pub(crate) fn require(self, code: ErrorCode) -> Result<(), Refusal> {
         let message = match self {
             Self::Active => return Ok(()),
-            Self::Suspended => "its creator is suspended",
+            Self::Suspended => "its creator is suspended; an admin can take it over",
             Self::Revoked => "its creator's token was revoked; an admin can resume it",
-            Self::Demoted => "its creator is no longer a tenant admin; an admin can resume it",
+            Self::Demoted => "its creator is no longer a tenant admin; an admin can take it over",
             Self::Deleted => "its creator was deleted",
         };
         Err(Refusal::new(code, message))
@@ -128,21 +128,43 @@ impl Accounts {
         })
     }
 
-    /// Returns the new grant of something that `actor` resumes with the token `presented`.
+    /// Returns the new grant of something that `actor` resumes with the token `presented`, or `None` if
+    /// it cannot run for its creator even then.
     pub(crate) async fn renew(
         &self,
         actor: &Actor,
-        presented: Grant,
+        presented: &Grant,
         creator: Creator,
-    ) -> Result<Grant, Refusal> {
-        // A creator's own token keeps its date, because edges accept it briefly after its revocation.
-        let grant =
-            if actor.user == creator.user { presented } else { Grant::new(unix_ms(), None) };
+    ) -> Result<Option<Grant>, Refusal> {
+        let Actor { tenant, user, .. } = actor;
+        // A creator's own token keeps its age, because edges accept it briefly after its revocation.
+        let grant = if *user == creator.user {
+            presented.clone()
+        } else {
+            let subject = Subject::of(tenant, &creator.user);
+            let generation = revocations::generation(&self.context, tenant, &subject).await?;
+            Grant::new(unix_ms(), generation, None)
+        };
         let creator = Creator { grant, ..creator };
+        let standing = self.standing(tenant, &creator, Duration::ZERO).await?;
+        Ok((standing == Standing::Active).then_some(creator.grant))
+    }
+
+    /// Returns the caller as the new creator of something that they take over.
+    pub(crate) async fn successor(
+        &self,
+        actor: &Actor,
+        grant: Grant,
+        is_admin: bool,
+    ) -> Result<Creator, Refusal> {
+        if is_admin {
+            Box::pin(admins::confirm(&self.context, actor, &grant)).await?;
+        }
+        let creator = Creator { user: actor.user.clone(), grant, is_admin };
         self.standing(&actor.tenant, &creator, Duration::ZERO)
             .await?
             .require(ErrorCode::Conflict)?;
-        Ok(creator.grant)
+        Ok(creator)
     }
 
     pub(crate) async fn is_suspended(

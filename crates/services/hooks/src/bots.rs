@@ -17,7 +17,7 @@ use wire::person::ProfileChange;
 use wire::revocation::Grant;
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
-use crate::accounts::{Accounts, Creator, Standing, is_bot_listed};
+use crate::accounts::{Accounts, Standing, is_bot_listed};
 use crate::names::{self, Name, NameRequest};
 use crate::outgoing::Outgoing;
 use crate::{admins, bot_table, not_found, record, takeovers};
@@ -29,7 +29,7 @@ struct Bot {
     user_id: UserId,
     /// The display name.
     name: Option<Name>,
-    /// The admin who created the bot or last replaced its token.
+    /// The admin who created the bot or last resumed it or replaced its token.
     created_by: UserId,
     /// When the bot was created, in Unix milliseconds.
     created_ms: u64,
@@ -105,7 +105,7 @@ pub(crate) async fn list(
     Ok(Reply::json(200, &BotList { bots }))
 }
 
-/// `POST /v1/bots/{user}/resume`
+/// `POST /v1/bots/{user}/resume`. The caller becomes its creator.
 pub(crate) async fn resume(
     context: &ServiceContext,
     accounts: &Accounts,
@@ -113,13 +113,11 @@ pub(crate) async fn resume(
 ) -> Result<Reply, Refusal> {
     call.require(Action::ManageBots)?;
     let (admin, presented, id) = (call.actor()?, call.grant()?, call.path(0)?.to_owned());
-    Box::pin(admins::confirm(context, &admin, &presented)).await?;
-    let bot = bot_table(context, &admin.tenant).get::<Bot>(&id).await?;
-    let Bot { user_id, created_by, .. } = bot.ok_or_else(|| not_found("bot"))?;
-    let creator = Creator { user: created_by.clone(), grant: Grant::default(), is_admin: true };
-    let grant = accounts.renew(&admin, presented, creator).await?;
-    let assign = takeovers::assign(context, &admin.tenant, &user_id, &created_by, Some(grant));
-    audit::perform(context, &admin, "bot.resume", json!({"user_id": user_id}), assign).await?;
+    let grant = accounts.successor(&admin, presented, true).await?.grant;
+    let bot: Bot =
+        bot_table(context, &admin.tenant).get(&id).await?.ok_or_else(|| not_found("bot"))?;
+    let assign = Box::pin(assign(context, &admin.tenant, &bot, &admin.user, grant));
+    audit::perform(context, &admin, "bot.resume", json!({"user_id": bot.user_id}), assign).await?;
     Ok(Reply::empty())
 }
 
@@ -138,16 +136,26 @@ pub(crate) async fn hand_over(context: &ServiceContext, call: Call) -> Result<Re
     let admin = UserId::new(call.path(1)?).map_err(service::bad_request)?;
     let table = bot_table(context, &tenant);
     let bot: Bot = table.get(&id).await?.ok_or_else(|| not_found("bot"))?;
-    if bot.created_by != admin {
+    assign(context, &tenant, &bot, &admin, grant).await.map(|()| Reply::empty())
+}
+
+async fn assign(
+    context: &ServiceContext,
+    tenant: &TenantId,
+    bot: &Bot,
+    admin: &UserId,
+    grant: Grant,
+) -> Result<(), Refusal> {
+    if bot.created_by != *admin {
         let takeover = Revocation::BotTakeover {
-            bot: Subject::of(&tenant, &bot.user_id),
-            admin: Person::new(&context.world, &tenant, &admin)?,
+            bot: Subject::of(tenant, &bot.user_id),
+            admin: Person::new(&context.world, tenant, admin)?,
+            generation: grant.generation,
         };
-        record(context, &tenant, takeover).await?;
+        record(context, tenant, takeover).await?;
     }
     // This also cancels an assignment that waits for another admin.
-    takeovers::assign(context, &tenant, &bot.user_id, &admin, Some(grant)).await?;
-    Ok(Reply::empty())
+    takeovers::assign(context, tenant, &bot.user_id, admin, Some(grant)).await
 }
 
 /// `DELETE /v1/bots/{user}`

@@ -27,7 +27,7 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::event::AckPayload;
 use wire::command::{Actor, Answer, MeshCommand, Permission, Query, Refusal};
-use wire::revocation::Grant;
+use wire::revocation::{Grant, UNNUMBERED};
 use wire::service::{MESSAGES_HEADER, TRUNCATED_HEADER, locator, parse_locator};
 use wire::users_may::Ability;
 use wire::{ConversationId, ErrorCode, MessageId, TenantId, UserId};
@@ -61,6 +61,9 @@ struct Hook {
     created_ms: u64,
     /// Release 0.2.0 wrote none.
     grant: Option<Grant>,
+    /// Whether a tenant admin has taken it over without a role in the conversation.
+    #[serde(default)]
+    is_administered: bool,
 }
 
 /// An incoming webhook.
@@ -79,7 +82,8 @@ pub(crate) struct HookView {
     created_by: UserId,
     /// When the webhook was created, in Unix milliseconds.
     created_ms: u64,
-    /// Whether its posts are rejected because its creator was signed out or suspended.
+    /// Whether its posts are rejected because its creator was signed out, is suspended, or may no longer
+    /// manage it.
     paused: bool,
 }
 
@@ -97,8 +101,9 @@ impl Hook {
     }
 
     fn creator(&self) -> Creator {
-        let grant = self.grant.clone().unwrap_or_else(|| Grant::new(self.created_ms, None));
-        Creator { user: self.created_by.clone(), grant, is_admin: false }
+        let grant =
+            self.grant.clone().unwrap_or_else(|| Grant::new(self.created_ms, UNNUMBERED, None));
+        Creator { user: self.created_by.clone(), grant, is_admin: self.is_administered }
     }
 
     fn view(&self, conversation_id: ConversationId) -> HookView {
@@ -145,6 +150,7 @@ impl Incoming {
             created_by: actor.user.clone(),
             created_ms: unix_ms(),
             grant: Some(call.grant()?),
+            is_administered: false,
         };
         let add = |hooks: Option<Vec<Hook>>| {
             let mut hooks = hooks.unwrap_or_default();
@@ -172,7 +178,7 @@ impl Incoming {
         let conversation = self.authorize(&actor, call.path(0)?).await?;
         let mut hooks = Vec::new();
         for hook in self.hooks(&actor.tenant, conversation).await? {
-            let paused = self.is_paused(&actor.tenant, &hook, Duration::ZERO).await?;
+            let paused = self.is_paused(&actor.tenant, conversation, &hook, Duration::ZERO).await?;
             hooks.push(HookView { paused, ..hook.view(conversation) });
         }
         Ok(Reply::json(200, &HookList { hooks }))
@@ -185,7 +191,7 @@ impl Incoming {
         for (key, listed) in self.table(tenant).list::<Vec<Hook>>("").await? {
             let conversation = self.context.conversation(tenant, &key)?;
             for hook in listed {
-                if self.is_paused(tenant, &hook, requested.elapsed()).await? {
+                if self.is_paused(tenant, conversation, &hook, requested.elapsed()).await? {
                     hooks.push(HookView { paused: true, ..hook.view(conversation) });
                 }
             }
@@ -196,10 +202,12 @@ impl Incoming {
     async fn is_paused(
         &self,
         tenant: &TenantId,
+        conversation: ConversationId,
         hook: &Hook,
         max_age: Duration,
     ) -> Result<bool, Refusal> {
-        Ok(self.accounts.standing(tenant, &hook.creator(), max_age).await? != Standing::Active)
+        Ok(self.accounts.standing(tenant, &hook.creator(), max_age).await? != Standing::Active
+            || !self.has_manager(tenant, conversation, hook).await?)
     }
 
     /// Returns the hook in the path, and whether the caller manages its conversation. A tenant admin
@@ -213,7 +221,10 @@ impl Incoming {
         match hooks.into_iter().find(|hook| hook.id == id) {
             Some(hook) if authorized.is_ok() => Ok((conversation, hook, true)),
             Some(hook)
-                if is_admin && self.is_paused(&actor.tenant, &hook, Duration::ZERO).await? =>
+                if is_admin
+                    && self
+                        .is_paused(&actor.tenant, conversation, &hook, Duration::ZERO)
+                        .await? =>
             {
                 Ok((conversation, hook, false))
             }
@@ -221,14 +232,25 @@ impl Incoming {
         }
     }
 
-    /// `POST /v1/conversations/{id}/hooks/{hook}/resume`
+    /// `POST /v1/conversations/{id}/hooks/{hook}/resume`. The caller takes it over if it cannot run for
+    /// its creator.
     pub(crate) async fn resume(&self, mut call: Call) -> Result<Reply, Refusal> {
-        let (conversation, hook, _) = self.find(&mut call).await?;
+        let (conversation, hook, is_manager) = self.find(&mut call).await?;
         let (actor, presented, id) = (call.actor()?, call.grant()?, hook.id.clone());
-        let grant = self.accounts.renew(&actor, presented, hook.creator()).await?;
+        let creator = match self.accounts.renew(&actor, &presented, hook.creator()).await? {
+            Some(grant) if self.has_manager(&actor.tenant, conversation, &hook).await? => {
+                Creator { grant, ..hook.creator() }
+            }
+            Some(_) | None => {
+                users_may::check(self.context.world.users_may(&actor), Ability::Integrate)?;
+                Box::pin(self.accounts.successor(&actor, presented, !is_manager)).await?
+            }
+        };
         let renew = |mut hooks: Option<Vec<Hook>>| {
             if let Some(hook) = hooks.iter_mut().flatten().find(|hook| hook.id == id) {
-                hook.grant = Some(grant.clone());
+                hook.created_by = creator.user.clone();
+                hook.grant = Some(creator.grant.clone());
+                hook.is_administered = creator.is_admin;
             }
             Ok(hooks)
         };
@@ -362,17 +384,33 @@ impl Incoming {
         }
         let standing = self.accounts.standing(tenant, &hook.creator(), Duration::ZERO).await?;
         standing.require(ErrorCode::Forbidden)?;
+        if !self.has_manager(tenant, conversation, hook).await? {
+            return forbidden(
+                "the hook's creator is muted, or is no longer an admin of the conversation",
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether the hook's creator has the role in its conversation that it needs.
+    async fn has_manager(
+        &self,
+        tenant: &TenantId,
+        conversation: ConversationId,
+        hook: &Hook,
+    ) -> Result<bool, Refusal> {
+        if hook.is_administered {
+            return Ok(true);
+        }
         let creator = Actor { tenant: tenant.clone(), user: hook.created_by.clone(), device: None };
         match self.context.query(conversation, Some(creator), MAY_MANAGE).await {
             Err(refusal)
                 if [ErrorCode::Forbidden, conversation.non_member_code()]
                     .contains(&refusal.code) =>
             {
-                forbidden(
-                    "the hook's creator is muted, or is no longer an admin of the conversation",
-                )
+                Ok(false)
             }
-            checked => checked.map(drop),
+            checked => checked.map(|_| true),
         }
     }
 

@@ -179,10 +179,10 @@ impl Hooks {
             Revocation::Demotion { id, issued_ms } => {
                 self.outgoing.demote(tenant, &id, issued_ms).await?;
             }
-            Revocation::BotTakeover { bot, admin } => {
+            Revocation::BotTakeover { bot, admin, generation } => {
                 let context = &self.context;
                 if let Some(id) = takeovers::find_bot(context, tenant, bot.as_str()).await? {
-                    let grant = Some(Grant::new(ts_ms, None));
+                    let grant = Some(Grant::new(ts_ms, generation, None));
                     // There is no caller if the backup has no trace of the new admin.
                     match &call.head.caller {
                         Some(it) => {

@@ -20,6 +20,7 @@ mod health;
 mod notices;
 mod reader;
 mod recovery;
+mod resume;
 mod retry;
 mod roles;
 pub(crate) mod signature;

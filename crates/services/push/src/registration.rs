@@ -84,8 +84,9 @@ pub(crate) struct Device {
 impl Device {
     /// A registration ends with its token, and with the device for which it was made.
     pub(crate) fn is_revoked(&self, id: &DeviceId, cutoffs: &Cutoffs) -> bool {
-        self.registered_ms < cutoffs.removed_ms(id)
-            || cutoffs.token_cause(self.token_device.as_ref(), self.issued).is_some()
+        let issued = self.issued.or_unnumbered();
+        cutoffs.removes(id, Issued { device_ms: self.registered_ms, ..issued })
+            || cutoffs.cause(self.token_device.as_ref(), issued).is_some()
     }
 }
 

@@ -47,6 +47,7 @@ actions! {
     ChangeSettings: "change group settings",
     ChangeJoinPolicy: "change the join policy",
     ManageInvites: "list and revoke all invite links",
+    ManagePausedInvites: "resume and revoke paused invite links",
     ManageHooks: "manage and use incoming webhooks",
     AddMembers: "add members",
     RemoveMembers: "remove other members",

@@ -107,7 +107,9 @@ impl Action {
                 }
                 Administration::ChangeSettings(settings) => Self::of_settings(settings),
                 Administration::Restrict { .. } => Self::RestrictMembers,
-                Administration::RevokeInvite(_) => Self::ManageInvites,
+                Administration::RevokeInvite(_) | Administration::ResumeInvite { .. } => {
+                    Self::ManagePausedInvites
+                }
             }),
             // Leaving would have the same effect on the ownership.
             MeshCommand::AppointSuccessor { .. } => Some(Self::Leave),

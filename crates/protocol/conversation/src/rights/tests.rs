@@ -42,10 +42,18 @@ fn a_muted_owner_can_only_read_delete_their_messages_and_leave() {
 #[test]
 fn a_tenant_admin_manages_the_members_of_groups_and_reads_nothing() {
     use Action::{
-        AddMembers, AssignRoles, ChangeJoinPolicy, RemoveAdmins, RemoveMembers, ViewDetails,
+        AddMembers, AssignRoles, ChangeJoinPolicy, ManagePausedInvites, RemoveAdmins,
+        RemoveMembers, ViewDetails,
     };
-    let expected =
-        [ViewDetails, ChangeJoinPolicy, AddMembers, RemoveMembers, RemoveAdmins, AssignRoles];
+    let expected = [
+        ViewDetails,
+        ChangeJoinPolicy,
+        ManagePausedInvites,
+        AddMembers,
+        RemoveMembers,
+        RemoveAdmins,
+        AssignRoles,
+    ];
     assert_eq!(allowed(tenant_admin()), expected);
     assert!(
         allowed(Standing { kind: Some(ConversationKind::Direct), ..tenant_admin() }).is_empty()

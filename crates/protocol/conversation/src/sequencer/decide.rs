@@ -167,8 +167,8 @@ impl Conversation {
             UserCommand::ChangeSettings(settings) => self.decide_settings(context, actor, settings),
             UserCommand::Leave { barred } => Ok(self.decide_leave(context, &actor.user, &barred)),
             UserCommand::Pin { seq, pinned } => self.decide_pin(context, actor, seq, pinned),
-            UserCommand::Invite { key, max_uses, ttl_ms } => {
-                self.decide_invite(context, caller, key, max_uses, ttl_ms)
+            UserCommand::Invite { key, max_uses, ttl_ms, generation } => {
+                self.decide_invite(context, caller, key, max_uses, ttl_ms, generation)
             }
             UserCommand::Join { key } => self.decide_join(context, actor, &key),
             UserCommand::RevokeInvites { key } => self.decide_revoke(context, caller, key),

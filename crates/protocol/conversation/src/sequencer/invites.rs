@@ -87,6 +87,7 @@ impl Conversation {
         key: InviteKey,
         max_uses: Option<u32>,
         ttl_ms: u64,
+        generation: u64,
     ) -> Result<Decision, Refusal> {
         let is_admin = rights::check(&standing, Action::ManageInvites).is_ok();
         let now_ms = context.now_ms;
@@ -123,6 +124,7 @@ impl Conversation {
             revoked: false,
             created_ver,
             created_ms: now_ms,
+            generation,
         };
         Ok(self.invites_changed(context, &actor.user, vec![invite]))
     }
@@ -236,6 +238,7 @@ impl Conversation {
             member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
             invited_by: invite.by.clone(),
             granted_ms: Some(invite.granted_ms()),
+            generation: invite.generation,
         })
     }
 
@@ -300,6 +303,23 @@ impl Conversation {
         }
         let changed = InvitesChanged { by: actor.user.clone(), invites: revoked, revokes_all };
         Ok(self.commit(context, Event::InvitesChanged(changed)))
+    }
+
+    /// Changes a link for a caller whose right has been checked. A revoked link stays as it is.
+    pub(super) fn decide_invite_change(
+        &self,
+        context: DecisionContext<'_>,
+        by: &UserId,
+        key: &InviteKey,
+        change: impl FnOnce(&mut Invite),
+    ) -> Result<Decision, Refusal> {
+        let known = self.invites.find(key).ok_or_else(no_invite)?;
+        let mut invite = known.clone();
+        change(&mut invite);
+        if known.revoked || invite == *known {
+            return Ok(Decision::AlreadyApplied(Outcome::Noted));
+        }
+        Ok(self.invites_changed(context, by, vec![invite]))
     }
 
     /// Re-adds a user who joined by invite in a lost region and counts the use, unless the invite

@@ -38,7 +38,14 @@ impl Conversation {
             Administration::Restrict { user, kind, until_ms } => {
                 self.decide_restrict(context, caller, user, kind, until_ms)
             }
-            Administration::RevokeInvite(key) => self.decide_revoke(context, caller, Some(key)),
+            Administration::RevokeInvite(key) => {
+                self.decide_invite_change(context, &caller.actor.user, &key, |it| it.revoked = true)
+            }
+            Administration::ResumeInvite { key, generation } => {
+                self.decide_invite_change(context, &caller.actor.user, &key, |it| {
+                    it.generation = generation
+                })
+            }
         }
     }
 

@@ -30,6 +30,9 @@ pub struct Invite {
     /// When it was created, in Unix milliseconds, or 0 if release 0.2.0 created it.
     #[serde(default)]
     pub created_ms: u64,
+    /// The [generation](crate::revocation) of its creator when it was created or last resumed.
+    #[serde(default)]
+    pub generation: u64,
 }
 
 impl Invite {

@@ -193,6 +193,9 @@ pub struct AccountEntry {
     /// True if a tenant admin has deactivated the account.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deactivated: bool,
+    /// True if its reset link is rejected because the admin who created it has lost their access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reset_paused: bool,
 }
 
 /// Response to `GET /v1/accounts`.

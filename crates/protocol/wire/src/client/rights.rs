@@ -76,12 +76,24 @@ pub struct InvitesResponse {
     pub invites: Vec<InviteEntry>,
 }
 
+/// Response to `GET /v1/paused-invites`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct PausedInvitesResponse {
+    /// The paused links of a page of the tenant's conversations. It can be empty before the last page.
+    pub invites: Vec<InviteEntry>,
+    /// The `cursor` for the next page, or null on the last page.
+    pub next: Option<String>,
+}
+
 /// An invite link. Its code is not stored, so it cannot be listed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct InviteEntry {
     /// The id with which the link can be revoked. It cannot be used to join.
     pub invite_id: String,
+    /// Its group.
+    pub conversation_id: String,
     /// The creator of the link.
     pub invited_by: String,
     /// The expiry time, in Unix milliseconds.
@@ -99,9 +111,10 @@ pub struct InviteEntry {
 impl InviteEntry {
     /// Builds the entry for a stored invite.
     #[must_use]
-    pub fn new(invite: &Invite, paused: bool) -> Self {
+    pub fn new(group: crate::ConversationId, invite: &Invite, paused: bool) -> Self {
         Self {
             invite_id: HEXLOWER.encode(&invite.key),
+            conversation_id: group.to_string(),
             invited_by: invite.by.to_string(),
             expires_at_ms: invite.expires_at_ms,
             max_uses: invite.max_uses,

@@ -391,6 +391,8 @@ pub enum Answer {
         invited_by: UserId,
         /// See [`Invite::granted_ms`](crate::change::Invite::granted_ms). Release 0.2.0 sends none.
         granted_ms: Option<u64>,
+        /// See [`Invite::generation`](crate::change::Invite::generation).
+        generation: u64,
     },
     /// Response to [`Query::Reactors`](super::Query::Reactors).
     Reactors {
@@ -534,7 +536,7 @@ kinds! {
     110 => Invited { expires_at_ms },
     111 => Restrictions { restrictions, next },
     112 => Invites(invites),
-    113 => InvitePreview { name, member_count, invited_by; granted_ms },
+    113 => InvitePreview { name, member_count, invited_by; granted_ms, generation },
     114 => Reactors { users, next },
     119 => Membership { head_seq, head_ver, joined_seq, visibility },
     120 => Person(person),

@@ -212,6 +212,13 @@ pub enum Administration {
     },
     /// Revokes an invite link.
     RevokeInvite(InviteKey),
+    /// Resumes an invite link that a revocation of its creator's tokens has paused.
+    ResumeInvite {
+        /// The hash of the invite code.
+        key: InviteKey,
+        /// The creator's present [generation](crate::revocation).
+        generation: u64,
+    },
 }
 
 /// See [`MeshCommand::ExpectTransfer`].

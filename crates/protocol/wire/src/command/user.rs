@@ -91,6 +91,8 @@ pub enum UserCommand {
         max_uses: Option<u32>,
         /// Lifetime in milliseconds.
         ttl_ms: u64,
+        /// See [`Invite::generation`](crate::change::Invite::generation).
+        generation: u64,
     },
     /// Adds the actor to the group through an invite link.
     Join {
@@ -250,7 +252,9 @@ impl UserCommand {
             Self::ChangeSettings(settings) => pack(110, settings, out),
             Self::Leave { barred } => pack(111, barred, out),
             Self::Pin { seq, pinned } => pack(112, &(seq, pinned), out),
-            Self::Invite { key, max_uses, ttl_ms } => pack(113, &(key, max_uses, ttl_ms), out),
+            Self::Invite { key, max_uses, ttl_ms, generation } => {
+                pack(113, &(key, max_uses, ttl_ms, generation), out)
+            }
             Self::Join { key } => pack(114, key, out),
             Self::RevokeInvites { key } => pack(115, key, out),
             Self::Restrict { user, kind, until_ms } => pack(116, &(user, kind, until_ms), out),
@@ -313,7 +317,7 @@ impl UserCommand {
             }
             113 => {
                 let (key, max_uses, ttl_ms) = fields.fields()?;
-                Self::Invite { key, max_uses, ttl_ms }
+                Self::Invite { key, max_uses, ttl_ms, generation: fields.optional()? }
             }
             114 => Self::Join { key: fields.fields()? },
             115 => Self::RevokeInvites { key: fields.fields()? },

@@ -47,6 +47,8 @@ pub enum NodeRequest {
         device: Option<DeviceId>,
         /// Tokens that were issued before this time, in Unix milliseconds, are revoked.
         before_ms: u64,
+        /// See [`TokenRevocation::number`](crate::revocation::TokenRevocation::number).
+        number: u64,
     },
     /// From a core or worker to an edge of its region: remove the zone's erased users and cached
     /// history from the edge's memory and from the region cache.
@@ -109,7 +111,7 @@ kinds! {
     NodeRequest:
     32 => Handover { rid, shard; committed },
     130 => EndSession { rid, session, user, tenant, ticket, made_ms },
-    132 => Revoked { rid, tenant, user, device, before_ms },
+    132 => Revoked { rid, tenant, user, device, before_ms; number },
     133 => PurgeCaches { rid, zone },
     134 => IdleTime { rid, tenant, user },
 }

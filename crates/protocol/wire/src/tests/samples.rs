@@ -171,6 +171,7 @@ pub(super) fn invite() -> Invite {
         revoked: false,
         created_ver: 0,
         created_ms: 0,
+        generation: 0,
     }
 }
 
@@ -436,7 +437,11 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("change-settings", UserCommand::ChangeSettings(settings()).into()),
         ("leave", UserCommand::Leave { barred: Vec::new() }.into()),
         ("pin", UserCommand::Pin { seq: 8, pinned: true }.into()),
-        ("invite", UserCommand::Invite { key: [9; 16], max_uses: Some(5), ttl_ms: 600 }.into()),
+        (
+            "invite",
+            UserCommand::Invite { key: [9; 16], max_uses: Some(5), ttl_ms: 600, generation: 0 }
+                .into(),
+        ),
         ("join", UserCommand::Join { key: [9; 16] }.into()),
         ("revoke-invites", UserCommand::RevokeInvites { key: Some([9; 16]) }.into()),
         ("change-profile", UserCommand::ChangeProfile(profile_change()).into()),

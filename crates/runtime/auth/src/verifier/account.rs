@@ -26,7 +26,8 @@ impl Verifier {
         let claims = json!({
             "iss": ACCOUNT_ISSUER, "aud": AUDIENCE, "sub": grant.user, "tenant": tenant,
             "iat": iat, "exp": exp, "device": grant.device, "name": grant.name,
-            "roles": grant.roles, "roles_ms": grant.roles_ms, "login_ms": grant.login_ms,
+            "roles": grant.roles, "roles_ms": grant.roles_ms, "login_ms": grant.issued.user_ms,
+            "login": grant.issued.login, "generation": grant.issued.generation,
         });
         LoginResponse {
             user_id: grant.user.to_string(),

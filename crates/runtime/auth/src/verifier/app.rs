@@ -42,7 +42,7 @@ impl Claims {
             roles: Vec::new(),
             name: None,
             email: None,
-            issued: Issued { user_ms: now_ms, device_ms: now_ms },
+            issued: Issued::at(now_ms),
             app: Some(Arc::clone(&app)),
             ..*app
         })

@@ -12,13 +12,19 @@ use crate::{AUDIENCE, BOT_ISSUER};
 const TTL_S: u64 = 10 * 365 * 24 * 3_600;
 
 impl Verifier {
-    /// Issues a token for a bot.
+    /// Issues a token of a bot's present [generation](wire::revocation).
     #[must_use]
-    pub fn issue_bot(&self, tenant: &TenantId, bot: &UserId, now_ms: u64) -> String {
+    pub fn issue_bot(
+        &self,
+        tenant: &TenantId,
+        bot: &UserId,
+        generation: u64,
+        now_ms: u64,
+    ) -> String {
         let iat = now_ms / 1000;
         let claims = json!({
             "iss": BOT_ISSUER, "aud": AUDIENCE, "sub": bot, "tenant": tenant,
-            "iat": iat, "exp": iat + TTL_S,
+            "iat": iat, "exp": iat + TTL_S, "generation": generation,
         });
         self.stream.sign("JWT", &claims)
     }

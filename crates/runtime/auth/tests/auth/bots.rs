@@ -20,7 +20,7 @@ fn only_the_mesh_issues_tokens_for_bots_and_only_for_bots() {
     for name in ["bot:1", "hook:1", "erased:", "erased:1", "all:"] {
         assert_eq!(mesh.check(&acme(&claims_with("sub", json!(name)))), refused);
     }
-    let issue = |name| mesh.verifier.issue_bot(&tenant("acme"), &user(name), NOW_MS);
+    let issue = |name| mesh.verifier.issue_bot(&tenant("acme"), &user(name), 1, NOW_MS);
     for name in ["ann", "hook:1", "erased:"] {
         assert_eq!(mesh.check(&issue(name)), refused);
     }

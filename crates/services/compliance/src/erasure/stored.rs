@@ -73,6 +73,12 @@ struct Snapshot<T> {
 #[boxed_async]
 impl Handler for StoredLists {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
+        // Their query parameters are not those of a poll.
+        match call.operation() {
+            "paused_invites" => return service::paused_invites::list(&self.0, call).await,
+            "resume_invite" => return service::paused_invites::resume(&self.0, call).await,
+            _ => {}
+        }
         let tenant = call.head.tenant.clone();
         let PollQuery { cursor, part } = call.parameters()?;
         let reply = match call.operation() {

@@ -13,7 +13,7 @@ use service::{Call, Reply, UrlSource, audit};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::Envelope;
-use wire::command::{Permission, Query, Refusal};
+use wire::command::{Actor, Permission, Query, Refusal};
 use wire::users_may::Ability;
 use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
@@ -123,13 +123,8 @@ impl Outgoing {
         }
         let conversation = conversation_id.map(|id| self.context.conversation(&actor.tenant, &id));
         let conversation = conversation.transpose()?;
-        if let Some(conversation) = conversation {
-            let query = Query::May(Permission::Subscribe);
-            self.context.query(conversation, Some(actor.clone()), query).await?;
-            users_may::check(self.context.world.users_may(&actor), Ability::Integrate)?;
-        } else {
-            call.require(Action::ManageSubscriptions)?;
-        }
+        let as_admin = call.require(Action::ManageSubscriptions);
+        self.check_scope(&actor, conversation, as_admin).await?;
         self.check_url(&actor.tenant, &url).await?;
         let grant = call.grant()?;
         if conversation.is_none() {
@@ -152,19 +147,7 @@ impl Outgoing {
                 .then(|| unix_ms() + self.ttl_ms),
             missed_since_ms: None,
         };
-        let add = |list: &mut Vec<Subscription>| {
-            list.retain(|other| other.id != subscription.id);
-            if list.len() >= SUBSCRIPTIONS_PER_LIST {
-                let what = if actor.is_app() {
-                    "subscriptions per list of app:"
-                } else {
-                    "subscriptions per user"
-                };
-                return Err(over_quota(SUBSCRIPTIONS_PER_LIST, what));
-            }
-            list.push(subscription.clone());
-            Ok(())
-        };
+        let add = |list: &mut Vec<Subscription>| add_to(list, &subscription);
         // A request over the quota gets no audit entry.
         add(&mut self.subscriptions.in_list(&actor.tenant, &subscription.list()).await?)?;
         let create = async {
@@ -181,6 +164,19 @@ impl Outgoing {
         audit::perform(&self.context, &actor, "subscription.create", detail, create).await?;
         let secret = Some(subscription.secret.reveal());
         Ok(Reply::json(201, &SubscriptionView { secret, ..view(subscription) }))
+    }
+
+    /// Checks that a user may subscribe to a conversation or, given `as_admin`, to the whole tenant.
+    pub(super) async fn check_scope(
+        &self,
+        actor: &Actor,
+        conversation: Option<ConversationId>,
+        as_admin: Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let Some(conversation) = conversation else { return as_admin };
+        let query = Query::May(Permission::Subscribe);
+        self.context.query(conversation, Some(actor.clone()), query).await?;
+        users_may::check(self.context.world.users_may(actor), Ability::Integrate)
     }
 
     /// `GET /v1/subscriptions`
@@ -234,27 +230,6 @@ impl Outgoing {
         let view = view(subscription.clone());
         let state = if is_expired && state != State::Revoked { State::Expired } else { state };
         Ok(SubscriptionView { state, paused: standing != Standing::Active, ..view })
-    }
-
-    /// `POST /v1/subscriptions/{id}/resume`
-    pub(crate) async fn resume(&self, call: Call) -> Result<Reply, Refusal> {
-        let (actor, presented) = (call.actor()?, call.grant()?);
-        let (tenant, subscription) = self.lookup_running(call).await?;
-        let grant = self.accounts.renew(&actor, presented, subscription.creator()).await?;
-        let renew = |all: &mut Vec<Subscription>| {
-            if let Some(own) = all.iter_mut().find(|it| it.id == subscription.id) {
-                own.grant = grant.clone();
-                if own.state == State::Demoted && own.owner != actor.user {
-                    own.state = State::Active;
-                }
-            }
-            Ok(())
-        };
-        let list = subscription.list();
-        let update = self.subscriptions.update(&tenant, &list, renew);
-        let detail = json!({"subscription_id": subscription.id});
-        audit::perform(&self.context, &actor, "subscription.resume", detail, update).await?;
-        Ok(Reply::empty())
     }
 
     /// `DELETE /v1/subscriptions/{id}`
@@ -374,6 +349,21 @@ impl Outgoing {
         let found = self.manageable(call).await?.into_iter().find(|it| it.id == id);
         Ok((tenant, found.ok_or_else(|| not_found("subscription"))?))
     }
+}
+
+/// Adds a subscription to its list, in place of an earlier copy.
+pub(super) fn add_to(list: &mut Vec<Subscription>, new: &Subscription) -> Result<(), Refusal> {
+    list.retain(|other| other.id != new.id);
+    if list.len() >= SUBSCRIPTIONS_PER_LIST {
+        let what = if new.owner.is_app() {
+            "subscriptions per list of app:"
+        } else {
+            "subscriptions per user"
+        };
+        return Err(over_quota(SUBSCRIPTIONS_PER_LIST, what));
+    }
+    list.push(new.clone());
+    Ok(())
 }
 
 fn view(subscription: Subscription) -> SubscriptionView {

@@ -128,6 +128,17 @@ impl Subscription {
         Creator { user, grant, is_admin: self.conversation.is_none() }
     }
 
+    /// Gives the subscription to a user who takes it over.
+    pub(super) fn assign(&mut self, creator: Creator, now_ms: u64, ttl_ms: u64) {
+        if let Some(expired_ms) = self.expires_at_ms.filter(|ms| *ms <= now_ms) {
+            self.note_missed(expired_ms);
+        }
+        self.expires_at_ms =
+            (creator.is_admin && !creator.user.is_app()).then_some(now_ms + ttl_ms);
+        (self.state, self.role_ms) = (State::Active, creator.grant.issued_ms);
+        (self.owner, self.grant) = (creator.user, creator.grant);
+    }
+
     /// Renews the subscription for `ttl_ms`, given its owner's newest token, which has the admin role.
     pub(super) fn renew(&mut self, issued_ms: u64, now_ms: u64, ttl_ms: u64) {
         let Some(expires_at_ms) = self.expires_at_ms.filter(|_| !self.has_ended()) else { return };

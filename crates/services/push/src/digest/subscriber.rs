@@ -55,7 +55,7 @@ impl Subscriber {
     /// Returns the address, unless it was withdrawn, has expired, or came from a revoked token.
     pub(super) fn address(&self, cutoffs: Option<&Cutoffs>, now_ms: u64) -> Option<&str> {
         let claim = self.claim.as_ref()?;
-        let issued = Issued { user_ms: claim.issued_ms, device_ms: claim.issued_ms };
+        let issued = Issued::at(claim.issued_ms);
         let is_revoked = cutoffs.is_some_and(|it| it.cause(None, issued).is_some());
         let is_expired = now_ms / DAY_MS > self.confirmed_day + ADDRESS_DAYS;
         claim.address.as_deref().filter(|_| !is_revoked && !is_expired)

@@ -433,7 +433,7 @@ fn revoking_all_invites_includes_stranded_ones() {
     let mut lost = Side::new();
     let mut survivor = lost.successor();
     let key = [1; 16];
-    lost.run("ann", UserCommand::Invite { key, max_uses: None, ttl_ms: 60_000 });
+    lost.run("ann", UserCommand::Invite { key, max_uses: None, ttl_ms: 60_000, generation: 1 });
     survivor.run("ann", UserCommand::RevokeInvites { key: None });
     survivor.salvage(&lost.log[1..]);
     survivor.run("eve", UserCommand::Join { key });

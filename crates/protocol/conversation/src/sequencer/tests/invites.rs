@@ -13,7 +13,7 @@ fn key(n: u8) -> InviteKey {
 }
 
 fn invite(n: u8, max_uses: Option<u32>) -> Command {
-    UserCommand::Invite { key: key(n), max_uses, ttl_ms: HOUR }.into()
+    UserCommand::Invite { key: key(n), max_uses, ttl_ms: HOUR, generation: 1 }.into()
 }
 
 fn join(n: u8) -> Command {
@@ -92,7 +92,7 @@ fn an_invite_expires_after_its_ttl() {
     assert!(matches!(decide_after(&group, HOUR - 1, "cat", join(1)), Decision::Commit(_)));
     assert_eq!(code(decide_after(&group, HOUR, "cat", join(1))), ErrorCode::InviteExpired);
     for (max_uses, ttl_ms) in [(Some(0), 1), (None, 0), (None, INVITE_MS_MAX + 1)] {
-        let command = UserCommand::Invite { key: key(2), max_uses, ttl_ms };
+        let command = UserCommand::Invite { key: key(2), max_uses, ttl_ms, generation: 1 };
         assert_eq!(code(run(&mut group, "ann", command)), ErrorCode::BadRequest);
     }
 }

@@ -16,7 +16,7 @@ fn set_role(name: &str, role: Role) -> Command {
 }
 
 fn invite(n: u8) -> Command {
-    UserCommand::Invite { key: [n; 16], max_uses: None, ttl_ms: 1_000 }.into()
+    UserCommand::Invite { key: [n; 16], max_uses: None, ttl_ms: 1_000, generation: 1 }.into()
 }
 
 /// Returns the error code of a command at `NOW + ms`, without applying it.

@@ -58,7 +58,7 @@ pub(super) fn submit(shard: &mut Shard, (kind, by, other, n): Request) {
         13 => UserCommand::Pin { seq, pinned: n < 80 },
         14 => members(vec![user(other)], vec![]),
         15 => members(vec![], vec![user(other)]),
-        16 => UserCommand::Invite { key, max_uses: None, ttl_ms: 99_999 },
+        16 => UserCommand::Invite { key, max_uses: None, ttl_ms: 99_999, generation: 1 },
         17 => UserCommand::Join { key },
         18 => {
             let kind =

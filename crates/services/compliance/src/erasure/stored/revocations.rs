@@ -14,14 +14,12 @@ use wire::revocation::{
     ADD_OPERATION, PARTITION_OPERATION, Partition, Request, TokenRevocation, VERSIONS_OPERATION,
     Versions,
 };
-use wire::{ErrorCode, Part, Subject, TenantId};
+use wire::{Part, Subject, TenantId};
 
 use super::StoredLists;
 
 /// After this time, a table is read from the store instead.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A cutoff cannot be lowered, so one from an edge with a wrong clock would lock the user out.
-const AHEAD_MS_MAX: u64 = 60_000;
 
 #[boxed_async]
 impl StoredLists {
@@ -30,7 +28,7 @@ impl StoredLists {
         match call.operation() {
             ADD_OPERATION => {
                 let request = call.json().await?;
-                self.revoke(&tenant, request).await.map(|()| Reply::empty())
+                self.revoke(&tenant, request).await.map(|it| Reply::json(200, &it.number))
             }
             VERSIONS_OPERATION => {
                 let (versions, _) =
@@ -47,25 +45,26 @@ impl StoredLists {
         }
     }
 
-    async fn revoke(&self, tenant: &TenantId, request: Request) -> Result<(), Refusal> {
+    async fn revoke(
+        &self,
+        tenant: &TenantId,
+        request: Request,
+    ) -> Result<TokenRevocation, Refusal> {
         let Request { user, device, before_ms, admin, is_remote_removal, postdated } = request;
         let context = &self.0;
-        if before_ms > unix_ms() + AHEAD_MS_MAX {
-            return Err(Refusal::new(ErrorCode::Internal, "the clock of the edge is wrong"));
-        }
         let subject = Subject::of(tenant, &user);
         let mut revocation = TokenRevocation::new(subject, device.as_ref(), before_ms);
         revocation.is_remote_removal = is_remote_removal;
         revocation.postdated = postdated;
-        let store = async {
-            // An outage of the ledger must not delay the effect.
+        // Such a request only publishes postdated tokens.
+        if before_ms == 0 {
             let decision = Decision::TokenRevocation(revocation.clone());
-            let (added, recorded) = tokio::join!(
-                revocations::add(context, tenant, &revocation),
-                decisions::record(context, tenant, unix_ms(), decision),
-            );
-            added.and(recorded)
-        };
+            revocations::add(context, tenant, &revocation).await?;
+            return decisions::record(context, tenant, unix_ms(), decision)
+                .await
+                .map(|()| revocation);
+        }
+        let store = revocations::issue(context, tenant, revocation);
         let Some(admin) = admin else { return store.await };
         let admin = Actor { tenant: tenant.clone(), user: admin, device: None };
         let action = if user.is_bot() { "bot.revoke_tokens" } else { "user.sign_out" };
