@@ -3,7 +3,7 @@
 import { render } from "preact";
 import { runEmbedded } from "./embed/embedded.tsx";
 import { acceptHost, isEmbedded } from "./embed/host.ts";
-import { type Account, lastAccount } from "./identity/account.ts";
+import { type Account, lastAccount, watchEndedLogins } from "./identity/account.ts";
 import { refreshConfig } from "./identity/config.ts";
 import { captureLink, pendingLink } from "./identity/link.ts";
 import { installWorker } from "./install.ts";
@@ -26,6 +26,7 @@ async function main(): Promise<void> {
   const configLoaded = refreshConfig();
   routeKeys();
   installWorker();
+  void watchEndedLogins();
   await loadLanguage().catch((error) => console.warn("the page stays in English", error));
   language.subscribe(loadLanguage);
 

@@ -43,7 +43,7 @@ export interface AccountsOptions {
   fetch?: typeof fetch;
 }
 
-/** The login was revoked, and has not just expired, so the device should delete its data. */
+/** The device was signed out or removed, so it should delete its data. No other error means that. */
 export class SignedOutError extends HearthError {
   constructor() {
     super({ code: "unauthenticated", message: "this device was signed out" });
@@ -112,6 +112,20 @@ export class Accounts {
     } finally {
       await this.#store.save(undefined);
     }
+  }
+
+  /**
+   * Asks whether the device of an ended login has been signed out or removed since, for example after
+   * a password change. It should then delete its data.
+   */
+  async isSignedOut({ refresh_token }: Pick<Login, "refresh_token">): Promise<boolean> {
+    try {
+      await this.#post("/v1/login/refresh", { refresh_token });
+    } catch (error) {
+      if (error instanceof SignedOutError || (error as HearthError).code === "erased") return true;
+      if ((error as HearthError).code !== "unauthenticated") throw error;
+    }
+    return false;
   }
 
   /** Fails with `forbidden` if an invitation or the setup code is wrong, expired or used up. */

@@ -40,6 +40,15 @@ test.each([
   expect([error.code, error instanceof SignedOutError]).toEqual(["unauthenticated", expected]);
 });
 
+test("an ended login learns later that its device was signed out", async () => {
+  const signedOut = rejection("unauthenticated");
+  signedOut.headers.set("www-authenticate", 'Bearer error="signed_out"');
+  const { accounts } = accountsWith(rejection("unauthenticated"), signedOut);
+  const check = () => accounts.isSignedOut({ refresh_token: "r1" });
+  expect([await check(), await check()]).toEqual([false, true]);
+  await expect(check()).rejects.toMatchObject({ code: "unreachable" });
+});
+
 test("a login survives an outage, but not the rejection of its refresh token", async () => {
   const responses = [login(1), rejection("overloaded"), rejection("unauthenticated")];
   const { accounts, fetch } = accountsWith(...responses);

@@ -1,7 +1,7 @@
 import { expect } from "@playwright/test";
 import { PASSWORD, test } from "./support/team.ts";
 
-test("the first admin invites a colleague, whose reset link signs their old device out", async ({
+test("the first admin invites a colleague, whose reset link wipes none of their devices", async ({
   chat,
   team,
 }) => {
@@ -43,6 +43,10 @@ test("the first admin invites a colleague, whose reset link signs their old devi
   await laptop.page.goto(await link.inputValue());
   await laptop.submit({ "New password": "lantern meadow copper" });
   await expect(laptop.inboxRow("general")).toBeVisible();
+  await expect(bob.page.getByText("has expired")).toBeVisible();
+  expect(await bob.storageNames()).toContain("acc_");
+  await laptop.press("Settings", "Sign out: Chrome on Linux", "Confirm");
+  await bob.page.reload();
   await expect(bob.page.getByText("This device was signed out")).toBeVisible();
   await expect.poll(() => bob.storageNames()).not.toContain("acc_");
 });

@@ -111,7 +111,7 @@ test("an admin deactivates a colleague, whose invitation is used up", async ({ c
   await manageBob();
   await ann.press("Deactivate", "Deactivate");
   await expect(ann.page.locator(".record", { hasText: "Bob Baker" })).toContainText("Deactivated");
-  await expect(bob.page.getByText("This device was signed out")).toBeVisible();
+  await expect(bob.page.getByText("has expired")).toBeVisible();
   await bob.submit({ Username: "bob", Password: PASSWORD });
   await expect(bob.page.getByRole("alert")).toContainText("Your account is deactivated");
   await ann.page.goto(`${team.url}/#/`);

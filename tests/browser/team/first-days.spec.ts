@@ -60,7 +60,7 @@ for (const name of ["Chromium", "Firefox"] as const) {
     const laptop = await open(await ann.takeLink());
     await laptop.submit({ Username: "bob", "New password": NEW_PASSWORD });
     await laptop.shows("general");
-    await bob.shows("This device was signed out");
+    await bob.shows("has expired");
     await bob.submit({ Username: "bob", Password: PASSWORD });
     await bob.shows("Wrong username or password");
 

@@ -38,6 +38,14 @@ export const signInNotice = storedSignal<
   "erased" | "expired" | "revoked" | "created" | "reset" | undefined
 >("sign-in-notice", undefined);
 
+/** A device whose keys this browser deleted when it had no token with which to remove the device. */
+export const wipedDevice = storedSignal<string | undefined>("wiped-device", undefined);
+
+/** The key, within its scope, of an account whose login has ended but whose data is still here. */
+export const ENDED = "ended";
+const CHECK_DELAY_MS_MIN = 2_000;
+const CHECK_DELAY_MS_MAX = 300_000;
+
 /** The token obtained at sign-in, kept until the connection uses it. */
 let firstToken: string | undefined;
 
@@ -94,6 +102,19 @@ export function forgetAccount(account: Account): void {
   const latest = readStored<Account>("account");
   if (latest && scopeOf(latest) === scopeOf(account)) writeStored("account", undefined);
   writeStored("account", undefined, "sessionStorage");
+}
+
+export function endedAccounts(): Account[] {
+  return Object.keys(localStorage)
+    .filter((key) => key.endsWith(`/${ENDED}`))
+    .flatMap((key) => readStored<Account>(key) ?? []);
+}
+
+/** Deletes the data of each ended login once its device is signed out from elsewhere. */
+export async function watchEndedLogins(delayMs = CHECK_DELAY_MS_MIN): Promise<void> {
+  if (endedAccounts().length === 0) return;
+  await import("./password.ts").then((it) => it.wipeSignedOut()).catch(() => {});
+  setTimeout(watchEndedLogins, delayMs, Math.min(1.5 * delayMs, CHECK_DELAY_MS_MAX));
 }
 
 /** Removes everything that this browser stores for the account. */

@@ -4,7 +4,17 @@
 import { type Failure, Http, type TokenSource } from "@hearth/client";
 import { Accounts, type Login, type LoginStore, SignedOutError } from "@hearth/client/accounts";
 import { readStored, writeStored } from "../storage/local.ts";
-import { type Account, loginEnded, saveSignIn, scopeOf } from "./account.ts";
+import {
+  type Account,
+  ENDED,
+  endedAccounts,
+  eraseAccount,
+  loginEnded,
+  saveSignIn,
+  scopeOf,
+  signInNotice,
+  wipedDevice,
+} from "./account.ts";
 import { edgeUrls } from "./config.ts";
 import { newDeviceId } from "./device.ts";
 import { deleteSecret, readSecret, saveSecret } from "./vault.ts";
@@ -31,14 +41,13 @@ export interface Credentials {
 let unsaved: Login | undefined;
 let session: Accounts | undefined;
 
-/**
- * `prepare` creates the account or resets its password. It runs under the lock, so that no other
- * tab takes a reset for a sign-out and deletes this device's keys.
- */
-export function logIn(
+/** `prepare` creates the account or resets its password. */
+export async function logIn(
   { tenant, username, password }: Credentials,
   prepare?: (accounts: Accounts) => Promise<unknown>,
 ): Promise<Account> {
+  // A removed device must not continue with its keys.
+  await wipeSignedOut();
   return withLock(async () => {
     const accounts = new Accounts({ edges: edgeUrls(), tenant });
     await prepare?.(accounts);
@@ -46,6 +55,7 @@ export function logIn(
     const login = await accounts.logIn({ username, password, device_id: device });
     const account = { user: login.user_id, tenant, username, device };
     await storeOf(scopeOf(account)).save(login);
+    await forgetEnded(scopeOf(account));
     writeStored(scopeOf(account) + SIGN_IN, { account, startedMs: Date.now() } satisfies SignIn);
     return saveSignIn(account);
   });
@@ -56,6 +66,7 @@ export function token(account: Account, request: Parameters<TokenSource>[0]): Pr
   const scope = scopeOf(account);
   return withLock(async () => {
     session ??= openSession(account);
+    const login = await storeOf(scope).load();
     try {
       return await session.token(request);
     } catch (error) {
@@ -63,6 +74,10 @@ export function token(account: Account, request: Parameters<TokenSource>[0]): Pr
       const cause = causeOfEnd(scope, error);
       // The other tabs must not mistake the missing login for an expired one.
       if (cause === "revoked") writeStored(scope + SIGN_IN, undefined);
+      if (cause === "expired" && login) {
+        await saveSecret(scope + ENDED, login.refresh_token);
+        writeStored(scope + ENDED, account);
+      }
       loginEnded.value ??= cause;
       throw error;
     }
@@ -84,7 +99,26 @@ export function logOut(account: Account): Promise<void> {
     // Either request ends the login. If both fail, our only copy of it is deleted anyway.
     await http.delete("/v1/devices/{device_id}", { path }).catch(() => {});
     await accounts.logOut().catch(() => {});
+    await forgetEnded(scopeOf(account));
   });
+}
+
+/** Deletes the data of the ended logins whose devices have been signed out or removed since. */
+export async function wipeSignedOut(): Promise<void> {
+  for (const account of endedAccounts()) {
+    const refresh_token = await readSecret(scopeOf(account) + ENDED);
+    const accounts = new Accounts({ edges: edgeUrls(), tenant: account.tenant });
+    if (refresh_token && (await accounts.isSignedOut({ refresh_token }).catch(() => false))) {
+      wipedDevice.value = account.device;
+      await eraseAccount(account);
+      signInNotice.value = "revoked";
+    }
+  }
+}
+
+function forgetEnded(scope: string): Promise<void> {
+  writeStored(scope + ENDED, undefined);
+  return deleteSecret(scope + ENDED);
 }
 
 function openSession(account: Account): Accounts {
@@ -97,8 +131,8 @@ function openSession(account: Account): Accounts {
 }
 
 /**
- * A login also ends with age, with a password change, in a restore, or if the device sleeps through
- * the response to a refresh. None of these must cost the user their encryption keys.
+ * A login also ends with age, a new password, a deactivation or a restore, or if the device sleeps
+ * through the response to a refresh. None of these must cost the user their encryption keys.
  */
 function causeOfEnd(scope: string, error: unknown): typeof loginEnded.value {
   if (!readStored(scope + SIGN_IN)) return "removed";

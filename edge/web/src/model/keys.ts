@@ -6,7 +6,7 @@ import type { Account } from "@hearth/client/mls";
 import { signal } from "@preact/signals";
 import { http, tabs } from "../connection/session.ts";
 import { isEmbedded } from "../embed/host.ts";
-import { storedSignal } from "../storage/local.ts";
+import { wipedDevice } from "../identity/account.ts";
 import { inbox } from "./chat.ts";
 import { loadEncryption } from "./encryption.ts";
 import { usesEncryption } from "./inbox.ts";
@@ -17,9 +17,6 @@ const PUBLISH_MS = 5_000;
 
 /** Undefined until it has been read from the server. */
 export const keys = signal<Account | undefined>(undefined);
-
-/** A device whose keys this browser deleted when it had no token with which to remove the device. */
-export const wipedDevice = storedSignal<string | undefined>("wiped-device", undefined);
 
 export function needsSetUp(): boolean {
   return keys.value !== undefined && keys.value.status !== "approved";

@@ -2,8 +2,13 @@
 
 import type { ClientEvent } from "@hearth/client";
 import { account, cache, deviceId, signOut, tabs } from "../connection/session.ts";
-import { forgetAccount, freshToken, loginEnded, signInNotice } from "../identity/account.ts";
-import { wipedDevice } from "./keys.ts";
+import {
+  forgetAccount,
+  freshToken,
+  loginEnded,
+  signInNotice,
+  wipedDevice,
+} from "../identity/account.ts";
 import { disablePush } from "./push.ts";
 import { inBackground } from "./schedule.ts";
 

@@ -39,7 +39,7 @@ export const de = {
     leads: {
       setup: "Das erste Konto verwaltet diesen Server und lädt alle anderen ein.",
       invitation: "Du bist eingeladen. Erstelle ein Konto, um mitzureden.",
-      reset: "Deine anderen Geräte werden abgemeldet und verlieren ihre Entwürfe und Schlüssel.",
+      reset: "Deine anderen Geräte brauchen das neue Passwort. Ihre Daten bleiben erhalten.",
     },
     username: "Benutzername",
     password: "Passwort",
@@ -67,7 +67,7 @@ export const de = {
     signedInAs: (name) => `Angemeldet als ${name}`,
     changePassword: "Passwort ändern",
     changeWarning:
-      "Deine anderen Geräte brauchen das neue Passwort. Melde ein verlorenes Gerät zuerst in den Einstellungen ab, damit auch seine Daten entfernt werden.",
+      "Deine anderen Geräte brauchen das neue Passwort. Melde ein verlorenes Gerät außerdem in den Einstellungen ab, damit seine Daten entfernt werden.",
     changed: "Dein Passwort wurde geändert.",
     deviceName: (browser, system) => `${browser} auf ${system}`,
     currentDevice: "Dieses Gerät",
@@ -459,6 +459,11 @@ export const de = {
   hookRevoked:
     "Pausiert, weil das erstellende Konto abgemeldet wurde. Nur bekannte Webhooks fortsetzen.",
   hookResume: "Fortsetzen",
+  hookTakeOver: "Ist die Person nicht mehr dabei, übernimmst du den Eintrag beim Fortsetzen.",
+  paused: "Pausiert",
+  pausedHint:
+    "Eingehende Webhooks und Links von Personen, die abgemeldet wurden oder gegangen sind.",
+  resetLink: "Link zum Zurücksetzen des Passworts",
   hookResend: "Erneut senden",
   hookAbandoned: "Zuletzt übersprungenes Ereignis:",
   hookUnreachable: "Keine Antwort",

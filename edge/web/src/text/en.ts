@@ -37,7 +37,7 @@ export const en = {
     leads: {
       setup: "The first account administers this server and invites everyone else.",
       invitation: "You are invited. Create an account to start talking.",
-      reset: "Your other devices will be signed out, and lose their drafts and encryption keys.",
+      reset: "Your other devices will need the new password. They keep their data.",
     },
     username: "Username",
     password: "Password",
@@ -63,7 +63,7 @@ export const en = {
     signedInAs: (name: string) => `Signed in as ${name}`,
     changePassword: "Change password",
     changeWarning:
-      "Your other devices will need the new password. If you have lost one, first sign it out in Settings, which also removes its data.",
+      "Your other devices will need the new password. If you have lost one, also sign it out in Settings, which removes its data.",
     changed: "Your password has been changed.",
     deviceName: (browser: string, system: string) => `${browser} on ${system}`,
     currentDevice: "This device",
@@ -444,6 +444,10 @@ export const en = {
   hookRevoked:
     "Paused because its creator was signed out or lost access. Resume it only if you recognise it.",
   hookResume: "Resume",
+  hookTakeOver: "If its creator has left, resuming makes it yours.",
+  paused: "Paused",
+  pausedHint: "The incoming webhooks and links of people who were signed out or have left.",
+  resetLink: "Password reset link",
   hookResend: "Resend",
   hookAbandoned: "Last skipped event:",
   hookUnreachable: "No response",

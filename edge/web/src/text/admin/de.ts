@@ -57,7 +57,7 @@ export const de = {
   lastAdmin: "Mache zuerst jemand anderen zum Administrator.",
   resetPassword: "Passwort zurücksetzen",
   resetHint: (name, username) =>
-    `Sende diesen Link vertraulich an ${name} (Benutzername ${username}). Er setzt einmalig ein neues Passwort und meldet alle Geräte ab.`,
+    `Sende diesen Link vertraulich an ${name} (Benutzername ${username}). Er setzt einmalig ein neues Passwort, das danach alle Geräte brauchen. Ihre Daten bleiben erhalten.`,
   signOutEverywhere: "Alle Geräte abmelden",
   signOutWarning: (name) =>
     `${name} wird überall abgemeldet und kann Entwürfe und verschlüsselte Nachrichten verlieren.`,

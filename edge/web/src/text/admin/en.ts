@@ -56,7 +56,7 @@ export const en = {
   lastAdmin: "Make someone else an administrator first.",
   resetPassword: "Reset password",
   resetHint: (name: string, username: string) =>
-    `Send this link privately to ${name}, whose username is ${username}. It sets a new password once, and signs out their devices.`,
+    `Send this link privately to ${name}, whose username is ${username}. It sets a new password once, which their devices will then need. They keep their data.`,
   signOutEverywhere: "Sign out all devices",
   signOutWarning: (name: string) =>
     `${name} will be signed out everywhere, and may lose drafts and encrypted messages.`,

@@ -16,6 +16,7 @@ import { Backups } from "./backups.tsx";
 import { Erasures } from "./erasures.tsx";
 import { Groups } from "./groups.tsx";
 import { Holds } from "./holds.tsx";
+import { Paused } from "./paused.tsx";
 import { People } from "./people.tsx";
 import { Reports } from "./reports.tsx";
 import { Retention } from "./retention.tsx";
@@ -34,7 +35,7 @@ const SECTIONS: Section[] = [
   { name: "people", icon: "group", View: People },
   { name: "groups", icon: "thread", View: Groups },
   { name: "reports", icon: "flag", View: Reports, roles: ["moderator"] },
-  { name: "hooks", icon: "link", View: () => <HookLists />, feature: "hooks" },
+  { name: "hooks", icon: "link", View: () => <HookLists paused={<Paused />} />, feature: "hooks" },
   { name: "retention", icon: "clock", View: Retention, feature: "compliance" },
   {
     name: "erasures",

@@ -23,13 +23,13 @@ const ALL_EVENTS: WebhookEvent[] = [
 /** A shorter lag is normal, because a busy delivery reports its position only every 5 s. */
 const LAG_MIN_MS = 10_000;
 
-interface Item {
+export interface Item {
   id: string;
   name: string;
   detail: ComponentChildren;
   /** Shown below the name. The list is polled while any item has a status. */
   status?: ComponentChildren;
-  remove(): Promise<unknown>;
+  remove?(): Promise<unknown>;
 }
 
 export function Hooks({ id }: { id: string }) {
@@ -40,21 +40,29 @@ export function Hooks({ id }: { id: string }) {
   );
 }
 
-/** Without a conversation, lists the integrations of the whole tenant. */
-export function HookLists({ id }: { id?: string }) {
-  const [outgoing, setOutgoing] = useState(false);
-  const incoming = id ? <Incoming id={id} /> : <Bots />;
+/** Without a conversation, lists the integrations of the whole tenant. `paused` is a third list. */
+export function HookLists({ id, paused }: { id?: string; paused?: ComponentChildren }) {
+  const [shown, setShown] = useState(0);
+  const lists: [string, ComponentChildren][] = [
+    id ? [t.incoming, <Incoming key="incoming" id={id} />] : [t.bots, <Bots key="bots" />],
+    [t.outgoing, <Outgoing key="outgoing" conversation_id={id ?? null} />],
+  ];
+  if (paused) lists.push([t.paused, paused]);
   return (
     <>
       <div class="segments">
-        <button type="button" aria-pressed={!outgoing} onClick={() => setOutgoing(false)}>
-          {id ? t.incoming : t.bots}
-        </button>
-        <button type="button" aria-pressed={outgoing} onClick={() => setOutgoing(true)}>
-          {t.outgoing}
-        </button>
+        {lists.map(([label], index) => (
+          <button
+            key={label}
+            type="button"
+            aria-pressed={index === shown}
+            onClick={() => setShown(index)}
+          >
+            {label}
+          </button>
+        ))}
       </div>
-      {outgoing ? <Outgoing conversation_id={id ?? null} /> : incoming}
+      {lists[shown]?.[1]}
     </>
   );
 }
@@ -167,10 +175,10 @@ function Health(subscription: Subscription) {
   );
 }
 
-function Revoked({ resume }: { resume(): Promise<unknown> }) {
+export function Revoked({ resume, isLink }: { resume(): Promise<unknown>; isLink?: boolean }) {
   return (
     <p class="error">
-      {t.hookRevoked} <Once label={t.hookResume} run={resume} />
+      {t.hookRevoked} {!isLink && t.hookTakeOver} <Once label={t.hookResume} run={resume} />
     </p>
   );
 }
@@ -251,7 +259,7 @@ function Credentials({ hint, label, list, create, children }: Props) {
       <p class="hint">{hint}</p>
       {status}
       {data?.map((item) => (
-        <Entry key={item.id} {...item} remove={() => item.remove().then(reload)} />
+        <Entry key={item.id} {...item} onRemoved={reload} />
       ))}
       {secret ? (
         <>
@@ -277,7 +285,13 @@ function Credentials({ hint, label, list, create, children }: Props) {
   );
 }
 
-function Entry({ name, detail, status, remove }: Item) {
+export function Entry({
+  name,
+  detail,
+  status,
+  remove,
+  onRemoved,
+}: Item & { onRemoved(): unknown }) {
   const [confirming, setConfirming] = useState(false);
   return (
     <div class="entry">
@@ -285,14 +299,18 @@ function Entry({ name, detail, status, remove }: Item) {
       {status}
       <div class="setting">
         <span class="hint">{detail}</span>
-        <button
-          type="button"
-          class={confirming ? "chip primary" : "chip"}
-          onClick={() => (confirming ? toastOnError(remove()) : setConfirming(true))}
-          onBlur={() => setConfirming(false)}
-        >
-          {confirming ? t.confirm : t.delete}
-        </button>
+        {remove && (
+          <button
+            type="button"
+            class={confirming ? "chip primary" : "chip"}
+            onClick={() =>
+              confirming ? toastOnError(remove().then(onRemoved)) : setConfirming(true)
+            }
+            onBlur={() => setConfirming(false)}
+          >
+            {confirming ? t.confirm : t.delete}
+          </button>
+        )}
       </div>
     </div>
   );
