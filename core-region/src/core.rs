@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::moving::order::{MoveCommand, MoveProgress, MoveRequest, MoveResponse};
+use conversation::moving::supersedes;
 use mesh::Mesh;
 use store::Store;
 use tasks::Tasks;
 use tokio::sync::{Semaphore, watch};
-use topology::World;
 use topology::placement::FailedOver;
+use topology::{World, Zone};
 use wire::change::Home;
 use wire::command::{Answer, MeshCommand, Refusal};
 use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, RegionId, ShardId};
@@ -190,8 +191,8 @@ impl Core {
         self.running.heads.entries()
     }
 
-    /// Moves a conversation to a shard whose home region is `to`. Resolves when the conversation is
-    /// served there, or immediately if it already is. Any core in the conversation's zone can run
+    /// Moves a conversation to a shard whose home region is `to`, unless it is there already, and pins
+    /// it. Resolves when the conversation is served there. Any core in the conversation's zone can run
     /// the move. Messages sent during the move are held and then forwarded.
     ///
     /// If the future is dropped, the move continues, provided that the conversation's owner has
@@ -206,28 +207,11 @@ impl Core {
     ) -> Result<Home, Refusal> {
         let original_shard = conversation.shard;
         let shard = ShardId { home: to, ..original_shard };
-        if conversation.kind == ConversationKind::User {
-            return Err(Refusal::new(ErrorCode::BadRequest, "a user stream cannot be moved"));
-        }
-        let zone = self
-            .running
-            .world
-            .zone(original_shard.zone)
-            .filter(|_| self.running.world.has_shard(&original_shard));
-        let Some(zone) = zone else {
-            return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
-        };
+        let zone = self.running.zone_of_movable(conversation)?;
         if !self.running.world.has_shard(&shard) {
             let message = format!(
                 "region {} cannot host this conversation, which belongs to zone {}",
                 self.running.world.region_name(to),
-                zone.name
-            );
-            return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
-        }
-        if !zone.regions.contains(&self.running.node.region) {
-            let message = format!(
-                "this core is outside the conversation's zone; use a core in zone {}",
                 zone.name
             );
             return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
@@ -239,6 +223,24 @@ impl Core {
         self.running
             .drive_move(conversation, MoveCommand::new(original_shard, shard), &zone.regions)
             .await
+    }
+
+    /// Lets a conversation follow its senders, and returns its current home.
+    ///
+    /// # Errors
+    /// Returns the reason why the conversation cannot be moved.
+    pub async fn unpin_conversation(&self, conversation: ConversationId) -> Result<Home, Refusal> {
+        self.running.zone_of_movable(conversation)?;
+        let mut known = Home { generation: 0, shard: conversation.shard };
+        loop {
+            let client = &self.running.shard_client;
+            match client.request(known.shard, conversation, MeshCommand::UnpinHome).await {
+                Response::Moved(home) if supersedes(home, Some(known)) => known = home,
+                Response::Answered(Ok(Answer::Moving(home))) => return Ok(home),
+                Response::Answered(Err(refusal)) => return Err(refusal),
+                Response::Moved(_) | Response::Answered(Ok(_)) => return Err(shard_not_found()),
+            }
+        }
     }
 
     /// Returns the regions that are currently failed over in this core's zones.
@@ -313,12 +315,34 @@ impl Core {
 }
 
 impl Running {
+    /// Returns the conversation's zone, if this core may change its home.
+    fn zone_of_movable(&self, conversation: ConversationId) -> Result<&Zone, Refusal> {
+        if conversation.kind == ConversationKind::User {
+            return Err(Refusal::new(ErrorCode::BadRequest, "a user stream cannot be moved"));
+        }
+        let shard = conversation.shard;
+        let Some(zone) = self.world.zone(shard.zone).filter(|_| self.world.has_shard(&shard))
+        else {
+            return Err(Refusal::new(ErrorCode::NotFound, "no such conversation"));
+        };
+        if !zone.regions.contains(&self.node.region) {
+            let message = format!(
+                "this core is outside the conversation's zone; use a core in zone {}",
+                zone.name
+            );
+            return Err(Refusal::new(ErrorCode::ResidencyDenied, message));
+        }
+        Ok(zone)
+    }
+
     async fn drive_move(
         &self,
         conversation: ConversationId,
         mut order: MoveCommand,
         zone: &[RegionId],
     ) -> Result<Home, Refusal> {
+        // Waiting only once keeps competing commands from forming a backlog (M7).
+        let mut has_waited = false;
         loop {
             let MoveRequest { shard, to, needs_replicas } = order.next();
             if needs_replicas && !watermark::all_replicas_caught_up(&self.store, shard, zone).await
@@ -334,6 +358,13 @@ impl Running {
             let answer = match response.await {
                 Response::Moved(home) => MoveResponse::Moved(home),
                 Response::Answered(Ok(Answer::Moving(home))) => MoveResponse::Moving(home),
+                Response::Answered(Err(Refusal { retry_after_ms: Some(wait_ms), .. }))
+                    if !has_waited =>
+                {
+                    has_waited = true;
+                    tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+                    continue;
+                }
                 Response::Answered(Err(refusal)) => return Err(refusal),
                 Response::Answered(Ok(_)) => return Err(shard_not_found()),
             };

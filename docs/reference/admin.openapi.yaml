@@ -156,8 +156,8 @@ paths:
     post:
       operationId: moveConversation
       tags: [admin]
-      summary: Move a conversation to another home region without downtime
-      description: Send this to any core in the conversation's zone. Returns once the new home serves the conversation. A move that takes longer than 60 seconds continues in the background.
+      summary: Move a conversation to a home region without downtime, and pin it there
+      description: Send this to any core in the conversation's zone. Returns once the new home serves the conversation. If it is in that region already, it is only pinned. A move that takes longer than 60 seconds continues in the background.
       security: [{ operatorToken: [] }]
       parameters:
         - name: id
@@ -172,6 +172,35 @@ paths:
       responses:
         "200":
           description: The conversation was moved.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [conversation_id, region, shard, moves]
+                additionalProperties: true
+                properties:
+                  conversation_id: { type: string }
+                  region: { type: string }
+                  shard: { type: string }
+                  moves: { type: integer, format: int64, description: Number of times the conversation has moved. }
+        "401": { $ref: "#/components/responses/OperatorError" }
+        "403": { $ref: "#/components/responses/OperatorError" }
+        "409": { $ref: "#/components/responses/OperatorError" }
+  /conversations/{id}/unpin:
+    post:
+      operationId: unpinConversation
+      tags: [admin]
+      summary: Let a conversation follow its senders
+      description: Send this to any core in the conversation's zone. The tenant's `home` and `follow_members` still apply.
+      security: [{ operatorToken: [] }]
+      parameters:
+        - name: id
+          in: path
+          required: true
+          schema: { type: string }
+      responses:
+        "200":
+          description: The conversation was unpinned. The response names its current home.
           content:
             application/json:
               schema:

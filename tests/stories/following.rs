@@ -44,6 +44,15 @@ async fn a_conversation_follows_its_senders_unless_its_home_was_chosen() {
     let moved = bob.create_group(group(json!({}))).await;
     mesh.run_ok(&["conversation", "move", &moved, "--to", "ap-south"]);
     let mut staying = vec![("demo", chosen, true), ("demo", moved, true)];
+    let pinned = [
+        ann.create_group(group(json!({}))).await,
+        User::new(&mesh, "ap-south", "demo", "cem").direct("bob").await,
+    ];
+    for id in pinned {
+        mesh.run_ok(&["conversation", "move", &id, "--to", "ap-south"]);
+        assert_eq!(home(&bob, &id).await, (json!("ap-south"), json!(true)));
+        staying.push(("demo", id, true));
+    }
     for (tenant, is_pinned) in [("off", false), ("fixed", true)] {
         let id = users(&mesh, tenant).0.create_group(group(json!({}))).await;
         staying.push((tenant, id, is_pinned));
@@ -114,4 +123,27 @@ async fn nothing_depends_on_a_lost_region_that_a_conversation_has_left_or_would_
     for id in [cem.direct("bob").await, cem.group(&[]).await] {
         assert_eq!(home(&cem, &id).await.0, "eu-west");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unpinned_conversation_follows_its_senders_until_it_is_moved_again() {
+    let mesh = Mesh::in_world(&small_world());
+    let user = |name, region| User::new(&mesh, region, "demo", name);
+    let (ann, bob) = (user("ann", "ap-south"), user("bob", "us-east"));
+    let request = json!({"name": "tea", "members": ["bob"], "home_region": "ap-south"});
+    let id = ann.create_group(request).await;
+    for region in ["ap-south", "eu-west", "ap-south"] {
+        mesh.run_ok(&["conversation", "unpin", &id]);
+        mesh.run_ok(&["conversation", "move", &id, "--to", region]);
+        assert_eq!(home(&bob, &id).await, (json!(region), json!(true)));
+    }
+    for _ in 0..2 {
+        mesh.run_ok(&["conversation", "unpin", &id]);
+        assert_eq!(home(&bob, &id).await, (json!("ap-south"), json!(false)));
+    }
+    chat(&bob, &id).await;
+    eventually("the automatic move", || async {
+        (home(&bob, &id).await == (json!("us-east"), json!(false))).then_some(())
+    })
+    .await;
 }

@@ -153,7 +153,8 @@ fn check_command(
                 reject_edges(peer)?;
             }
             if peer == NodeRole::Worker
-                && (command.is_transfer() || matches!(command, MeshCommand::Move { .. }))
+                && (command.is_transfer()
+                    || matches!(command, MeshCommand::Move { .. } | MeshCommand::UnpinHome))
             {
                 return Err(refuse(ErrorCode::Forbidden, "a worker may not move conversations"));
             }
@@ -401,6 +402,7 @@ fn check_mesh_command(
                 && (transfer.from.zone, transfer.from.durability) == (shard.zone, shard.durability)
         }
         MeshCommand::Move { to } => id.kind != ConversationKind::User && world.has_shard(to),
+        MeshCommand::UnpinHome => id.kind != ConversationKind::User,
         MeshCommand::NoteJoined { .. }
         | MeshCommand::NoteLeft { .. }
         | MeshCommand::NoteActive { .. }

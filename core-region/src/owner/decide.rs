@@ -92,27 +92,37 @@ impl Decider {
         }
         let is_send = matches!(command, Command::User(UserCommand::Send(_)));
         let is_advisory = matches!(command, Command::DryRun { is_confirmed: false, .. });
-        let outcome = if matches!(command, Command::Mesh(MeshCommand::Move { .. }))
-            && self.progress.has_forks()
-        {
-            // The salvage expects the conversation to be in this shard.
-            Err(Refusal::new(
-                ErrorCode::BadRequest,
-                "this shard is still recovering messages from a lost region; try again when \
+        let outcome =
+            if matches!(command, Command::Mesh(MeshCommand::Move { .. } | MeshCommand::UnpinHome))
+                && self.progress.has_forks()
+            {
+                // The salvage expects the conversation to be in this shard.
+                Err(Refusal::new(
+                    ErrorCode::BadRequest,
+                    "this shard is still recovering messages from a lost region; try again when \
                  the recovery has finished",
-            ))
-        } else if let Command::User(UserCommand::Mls(command)) = command {
-            self.decide_mls(entry, actor, command, duplicate)
-        } else {
-            let tenant = self.world.tenancy(&actor.tenant);
-            let edit_window_ms =
-                tenant.and_then(|it| it.edit_window_s).map(|seconds| u64::from(seconds) * 1_000);
-            let custom_reactions = self.world.custom_reactions(&actor.tenant);
-            let custom_reactions = custom_reactions.as_deref().unwrap_or_default();
-            let context = DecisionContext { edit_window_ms, custom_reactions, ..self.context() };
-            let decision = entry.conversation.decide(context, actor, command, duplicate);
-            self.outcome(entry, decision, Some(&actor.user))
-        };
+                ))
+            } else if matches!(command, Command::Mesh(MeshCommand::Move { to }) if to != self.shard)
+                && let Some(stay) = entry.remaining_stay()
+            {
+                // A retryable code would make the sender's shard client hold up its other requests.
+                let message = "another command has just moved the conversation; try again";
+                let retry_after_ms = u64::try_from(stay.as_millis() + 1).ok();
+                Err(Refusal { retry_after_ms, ..Refusal::new(ErrorCode::Conflict, message) })
+            } else if let Command::User(UserCommand::Mls(command)) = command {
+                self.decide_mls(entry, actor, command, duplicate)
+            } else {
+                let tenant = self.world.tenancy(&actor.tenant);
+                let edit_window_ms = tenant
+                    .and_then(|it| it.edit_window_s)
+                    .map(|seconds| u64::from(seconds) * 1_000);
+                let custom_reactions = self.world.custom_reactions(&actor.tenant);
+                let custom_reactions = custom_reactions.as_deref().unwrap_or_default();
+                let context =
+                    DecisionContext { edit_window_ms, custom_reactions, ..self.context() };
+                let decision = entry.conversation.decide(context, actor, command, duplicate);
+                self.outcome(entry, decision, Some(&actor.user))
+            };
         if is_advisory && matches!(outcome, Ok(Answer::Noted)) {
             return to.reply(outcome);
         }

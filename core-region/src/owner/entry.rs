@@ -2,8 +2,10 @@
 //! committed and projected.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use conversation::dedupe::DEDUPE_RECENT;
+use conversation::moving::STAY_MIN;
 use conversation::scrub::{Horizon, Page, Scrub};
 use conversation::sequencer::Conversation;
 use telemetry::queue::{self, Depth};
@@ -15,6 +17,7 @@ use wire::{ConversationKind, Durability, Epoch, RegionId, Slot, UserId};
 
 use super::receipt_times::ReceiptTimes;
 use super::recent::RecentMessages;
+use crate::mutants;
 
 pub(super) struct Entry {
     /// The state after all decided changes, including unacknowledged ones.
@@ -43,6 +46,8 @@ pub(super) struct Entry {
     pub(super) moved_before: Slot,
     /// Whether this owner moved the conversation to another shard.
     has_moved_out: bool,
+    /// When this owner accepted the conversation from another shard.
+    arrived_at: Option<Instant>,
     /// The snapshot for the scrubs in progress, and the slot before which its changes lie.
     pub(super) horizon: Option<(Slot, Arc<Horizon>)>,
     /// The rows that were read for the scrub at the front of the queue, unless they are unreadable.
@@ -76,6 +81,7 @@ impl Entry {
             projected_seq,
             moved_before: committed,
             has_moved_out: false,
+            arrived_at: None,
             horizon: None,
             scrub_page: None,
             unprojected_scrub: None,
@@ -97,7 +103,17 @@ impl Entry {
         if matches!(change.event, Event::MovedOut(_)) {
             self.moved_before = slot.next();
             self.has_moved_out = true;
+        } else if matches!(change.event, Event::MovedIn(_)) {
+            self.arrived_at = Some(Instant::now());
         }
+    }
+
+    /// Returns how much longer the conversation must stay in this shard, if at all (M7).
+    pub(super) fn remaining_stay(&self) -> Option<Duration> {
+        if mutants::is_active("move-without-stay") {
+            return None;
+        }
+        STAY_MIN.checked_sub(self.arrived_at?.elapsed()).filter(|left| !left.is_zero())
     }
 
     /// Updates the gauge of the fullest table. A user's table is a quota, so it is not included.

@@ -133,6 +133,36 @@ async fn a_single_region_conversation_can_move_out_of_a_drained_region() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_send_catches_up_with_a_conversation_that_is_moved_without_pause() {
+    let mut harness = Harness::start(THREE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
+    let ann = actor("demo", "ann");
+    let id = edge.group_in(harness.shard(1, 0));
+    edge.create(&ann, id, &[]).await;
+    let core = harness.cores[&node("r2/core/1")].core.clone();
+    let mut home = core.move_conversation(id, RegionId(2)).await.unwrap();
+    for region in [3, 1, 2, 3, 1] {
+        let core = core.clone();
+        let moved = tokio::spawn(async move { core.move_conversation(id, RegionId(region)).await });
+        // The redirect travels to a distant edge, and the send from there to the new home.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let mut stream = edge.open(home.shard).await;
+        stream.start(&ann, id, send("m-1", "x")).await;
+        stream.flush().await;
+        match stream.next().await.unwrap() {
+            FromOwner::Moved { placement, .. } => home = placement,
+            FromOwner::Reply { result, .. } => {
+                assert_eq!(ack(result).seq, 1);
+                let next = moved.await.unwrap().expect("the move waits, and then succeeds");
+                return assert_eq!(next.generation, home.generation + 1);
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+    panic!("the send followed five moves");
+}
+
+#[tokio::test(start_paused = true)]
 async fn invalid_moves_are_rejected() {
     let mut harness = Harness::start(THREE).await;
     let edge = harness.edge(&node("r1/edge/1"));

@@ -55,6 +55,8 @@ pub enum Mutant {
     PinnedHomeFollows,
     /// A new owner does not continue its predecessor's moves.
     MoveForgotten,
+    /// A conversation may move again as soon as it has arrived.
+    MoveWithoutStay,
     /// The owner of a single-region shard does not wait for its projections to reach every region.
     MoveSkipsReplication,
     /// A claimant revokes a timed lease before it is certain to have expired.
@@ -164,6 +166,7 @@ impl Mutant {
             Self::PairRecordSkipped => Some("pair-record-skipped"),
             Self::PinnedHomeFollows => Some("pinned-home-follows"),
             Self::MoveForgotten => Some("move-forgotten"),
+            Self::MoveWithoutStay => Some("move-without-stay"),
             Self::MoveSkipsReplication => Some("move-skips-replication"),
             Self::LeaseNotWaitedFor => Some("lease-not-waited-for"),
             Self::ReleaseNotRequested => Some("release-not-requested"),

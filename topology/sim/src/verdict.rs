@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use topology::World;
-use wire::change::{Change, Event, Recorded};
+use wire::change::{Change, Event, Recorded, Setting};
 use wire::command::MessageAnnotations;
 use wire::{ConversationId, ShardId, UserId};
 
@@ -271,6 +271,9 @@ fn check_pin(changes: &[Change]) -> Option<String> {
     let chooses_home = |change: &Change| match &change.event {
         Event::Created(created) => change.conversation.kind.has_roles() && !created.follows_members,
         Event::MovedOut(out) => out.followed_ms.is_none(),
+        Event::SettingsChanged(changed) => {
+            matches!(changed.settings[..], [Setting::HomePin { is_pinned: true, .. }])
+        }
         _ => false,
     };
     let moved =

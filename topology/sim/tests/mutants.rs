@@ -59,6 +59,7 @@ fn detect(mutant: Mutant) -> Option<String> {
             Mutant::LeaseNotWaitedFor => in_small_world(include_str!("live-lease.toml")),
             Mutant::ReleaseNotRequested => in_small_world(include_str!("unreleased-shard.toml")),
             Mutant::MoveForgotten => in_small_world(include_str!("interrupted-moves.toml")),
+            Mutant::MoveWithoutStay => in_small_world(include_str!("restless-moves.toml")),
             Mutant::NoFenceRead | Mutant::FenceNotMax | Mutant::FeedBeforeCommit => {
                 in_small_world(include_str!("stalled-owners.toml"))
             }

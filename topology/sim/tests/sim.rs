@@ -230,6 +230,7 @@ fn shards_and_moves_recover_from_interrupted_owners() {
         include_str!("competing-owners.toml"),
         include_str!("interrupted-moves.toml"),
         include_str!("live-lease.toml"),
+        include_str!("restless-moves.toml"),
         include_str!("stalled-owners.toml"),
         include_str!("unreleased-shard.toml"),
     ] {

@@ -103,6 +103,14 @@ impl Control {
         self.execute(&format!("/conversations/{id}/move/{region}")).await
     }
 
+    /// Lets a conversation follow its senders, and returns its current home.
+    ///
+    /// # Errors
+    /// Same as [`Control::move_conversation`].
+    pub async fn unpin_conversation(&self, id: &ConversationId) -> anyhow::Result<MoveStatus> {
+        self.execute(&format!("/conversations/{id}/unpin")).await
+    }
+
     /// Cuts, heals or degrades the direct link between two regions.
     ///
     /// # Errors

@@ -12,6 +12,7 @@
 //! | `POST /v1/regions/{name}/failover?accept_loss=BOOL`, `/failback` | 200, [`FailoverStatus`], once its shards are served |
 //! | `POST /v1/sessions/end?tenant=&user=` | 200, [`EndedSessions`], summed over all running edges |
 //! | `POST /v1/conversations/{id}/move/{region}` | 200, [`MoveStatus`], once it is served there |
+//! | `POST /v1/conversations/{id}/unpin` | 200, [`MoveStatus`] with the current home |
 //! | `POST /v1/links/{a}/{b}/cut`, `/heal`, `/degrade?loss=FRACTION` | 200, [`LinkStatus`] |
 //! | `POST /v1/compliance/{operation}?zone=` | 200, the reply of the compliance service |
 //! | `POST /v1/residency` | 200, a [`TenantResidency`] for each tenant |

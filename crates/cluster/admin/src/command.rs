@@ -30,8 +30,10 @@ pub enum AdminCommand {
     Failover { region: RegionId, accept_loss: bool },
     /// Returns those shards to their region.
     Failback(RegionId),
-    /// Moves a conversation to another home region.
+    /// Moves a conversation to a home region, and pins it there.
     Move { conversation: ConversationId, to: RegionId },
+    /// Lets a conversation follow its senders.
+    Unpin(ConversationId),
     /// Closes the sessions of one user, or of a whole tenant.
     EndSessions { tenant: TenantId, user: Option<UserId> },
     /// Calls an operator's operation of the compliance service, such as `purge`, in the given zone
@@ -116,6 +118,7 @@ impl CommandRoutes {
         Router::new()
             .route("/sessions/end", post(end_sessions))
             .route("/conversations/{id}/move/{region}", post(move_conversation))
+            .route("/conversations/{id}/unpin", post(unpin_conversation))
             .route("/regions/{region}/failover", post(fail_over))
             .route("/regions/{region}/failback", post(fail_back))
             .route("/compliance/{operation}", post(compliance))
@@ -150,8 +153,15 @@ async fn move_conversation(
     Path((id, region)): Path<(String, String)>,
 ) -> Reply {
     let to = routes.region(&region)?;
-    let conversation = id.parse().map_err(|error| Problem::conflict(format!("{id:?}: {error}")))?;
-    routes.execute(AdminCommand::Move { conversation, to }).await
+    routes.execute(AdminCommand::Move { conversation: conversation(&id)?, to }).await
+}
+
+async fn unpin_conversation(State(routes): State<CommandRoutes>, Path(id): Path<String>) -> Reply {
+    routes.execute(AdminCommand::Unpin(conversation(&id)?)).await
+}
+
+fn conversation(id: &str) -> Result<ConversationId, Problem> {
+    id.parse().map_err(|error| Problem::conflict(format!("{id:?}: {error}")))
 }
 
 #[derive(Deserialize)]

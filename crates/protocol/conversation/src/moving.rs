@@ -27,6 +27,8 @@ pub mod mover;
 pub mod order;
 pub mod redirects;
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use wire::change::{Change, Home, MovedIn, MovedOut, Tenure};
 use wire::command::Refusal;
@@ -39,6 +41,9 @@ use crate::shard::Starts;
 
 pub use mover::{Mover, Offer};
 
+/// The time for which a conversation stays in a shard before it may move again (M7). It exceeds the
+/// round trips of a redirect, so a request that follows the conversation catches up with it.
+pub const STAY_MIN: Duration = Duration::from_secs(2);
 /// Maximum number of tenures (stays in earlier shards) that a single-region conversation carries.
 /// This limits how often it may move within the deduplication window.
 pub const TENURES_MAX: usize = 8;

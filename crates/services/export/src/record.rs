@@ -104,7 +104,8 @@ fn payload(world: &World, change: &Change) -> Payload {
             ..by(&changed.by)
         }),
         Event::SettingsChanged(changed) => {
-            Payload::Updated(by(&changed.by).with_settings(&changed.settings))
+            let payload = changed.author().map_or_else(|| bare.clone(), by);
+            Payload::Updated(payload.with_settings(&changed.settings))
         }
         Event::Pinned(pinned) => {
             Payload::Updated(UpdatedPayload { pins: Some(pinned.pins.clone()), ..by(&pinned.by) })

@@ -133,6 +133,7 @@ fn setting(setting: &Setting, by: &UserId) -> Option<Label> {
         | Setting::ExternalId { .. }
         | Setting::Meta(_)
         | Setting::Frozen(_)
+        | Setting::HomePin { .. }
         | Setting::HistoryVisibility(_)
         | Setting::Unknown(_) => None,
     }

@@ -165,7 +165,9 @@ impl<S: Rows> Projections for S {
             }
             // A direct conversation can have rows before it is opened, if one user has blocked the
             // other. An entry names the conversation if that was placed in another shard.
-            ConversationKind::Direct => kinds.extend([Kind::Pins, Kind::Block, Kind::Entry]),
+            ConversationKind::Direct => {
+                kinds.extend([Kind::Setting, Kind::Pins, Kind::Block, Kind::Entry])
+            }
             ConversationKind::People => kinds.extend([Kind::Listed, Kind::Split]),
             ConversationKind::Registry => kinds.extend([Kind::Entry, Kind::Split]),
             ConversationKind::User => kinds.extend([

@@ -9,6 +9,8 @@ use core_region::{Core, FailoverError, FailoverReport};
 use futures_util::TryStreamExt as _;
 use serde_json::{Value, json};
 use topology::World;
+use wire::change::Home;
+use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::{ConversationId, RegionId, TenantId, UserId, ZoneId};
 
@@ -18,7 +20,7 @@ use super::{Component, Node};
 const MOVE_WAIT: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Executes a failover, failback, move or compliance operation on a core, or ends sessions on
+    /// Executes a failover, failback, move, unpin or compliance operation on a core, or ends sessions on
     /// an edge.
     ///
     /// # Errors
@@ -39,6 +41,7 @@ impl Node {
             AdminCommand::Move { conversation, to } => {
                 json!(self.move_conversation(world, conversation, to).await?)
             }
+            AdminCommand::Unpin(id) => json!(self.unpin_conversation(world, id).await?),
             AdminCommand::EndSessions { ref tenant, ref user } => {
                 json!(self.end_sessions(tenant, user.as_ref())?)
             }
@@ -126,13 +129,16 @@ impl Node {
                 MOVE_WAIT.as_secs()
             );
         };
-        let placement = moved.map_err(|refusal| anyhow!("{}", refusal.message))?;
-        Ok(MoveStatus {
-            conversation_id: id,
-            region: world.region_name(to),
-            shard: placement.shard.to_string(),
-            moves: placement.generation,
-        })
+        move_status(world, id, moved)
+    }
+
+    async fn unpin_conversation(
+        &self,
+        world: &World,
+        id: ConversationId,
+    ) -> anyhow::Result<MoveStatus> {
+        let home = tokio::time::timeout(MOVE_WAIT, self.core()?.unpin_conversation(id)).await;
+        move_status(world, id, home.context("the conversation's home did not respond")?)
     }
 
     async fn call_compliance(
@@ -167,6 +173,20 @@ impl Node {
         };
         Ok(core)
     }
+}
+
+fn move_status(
+    world: &World,
+    id: ConversationId,
+    home: Result<Home, Refusal>,
+) -> anyhow::Result<MoveStatus> {
+    let home = home.map_err(|refusal| anyhow!("{}", refusal.message))?;
+    Ok(MoveStatus {
+        conversation_id: id,
+        region: world.region_name(home.shard.home),
+        shard: home.shard.to_string(),
+        moves: home.generation,
+    })
 }
 
 /// Converts the outcome of a failover or failback. Unaccepted data loss is a status, not an error.

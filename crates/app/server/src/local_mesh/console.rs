@@ -146,6 +146,12 @@ impl LocalWorld {
             AdminCommand::Move { to, .. } => {
                 return self.on_core(|region| region.id == *to, execute).await;
             }
+            AdminCommand::Unpin(id) => {
+                let zone = self.resources.world.zone(id.shard.zone);
+                let is_in_zone =
+                    |it: &Region| zone.is_some_and(|zone| zone.regions.contains(&it.id));
+                return self.on_core(is_in_zone, execute).await;
+            }
         }
         Ok(json!({}))
     }

@@ -103,6 +103,7 @@ impl Process {
             AdminCommand::Failover { .. }
             | AdminCommand::Failback(_)
             | AdminCommand::Move { .. }
+            | AdminCommand::Unpin(_)
             | AdminCommand::Compliance { .. }
             | AdminCommand::EndSessions { .. } => {
                 return node.execute(&self.shared.context.world, command).await;

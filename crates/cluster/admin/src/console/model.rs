@@ -157,6 +157,7 @@ impl Model<'_> {
             }
             AdminCommand::Failback(region) => next.failed_over.retain(|(_, home)| home != region),
             AdminCommand::Move { .. }
+            | AdminCommand::Unpin(_)
             | AdminCommand::Residency
             | AdminCommand::Rollout
             | AdminCommand::AccountCode { .. }

@@ -89,6 +89,9 @@ impl Request {
                 let conversation = Some(conversation.to_string());
                 Self { conversation, to: name(to), ..Self::named("move", None) }
             }
+            AdminCommand::Unpin(conversation) => {
+                Self { conversation: Some(conversation.to_string()), ..Self::named("unpin", None) }
+            }
             AdminCommand::EndSessions { tenant, .. } => {
                 Self::named("end-sessions", Some(tenant.to_string()))
             }

@@ -127,6 +127,7 @@ impl Action {
             | MeshCommand::Scrub { .. }
             | MeshCommand::Expire { .. }
             | MeshCommand::Move { .. }
+            | MeshCommand::UnpinHome
             | MeshCommand::AcceptTransfer { .. }
             | MeshCommand::ExpectTransfer(_) => None,
         }

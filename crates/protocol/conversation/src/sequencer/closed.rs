@@ -90,7 +90,8 @@ impl Conversation {
             | MeshCommand::ResetText { .. }
             | MeshCommand::Expire { .. }
             | MeshCommand::ExpectTransfer(_)
-            | MeshCommand::Move { .. } => rejected,
+            | MeshCommand::Move { .. }
+            | MeshCommand::UnpinHome => rejected,
         }
     }
 

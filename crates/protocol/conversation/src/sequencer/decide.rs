@@ -264,6 +264,7 @@ impl Conversation {
                 self.decide_reset_text(context, actor, field, text)
             }
             MeshCommand::Move { to } => self.decide_move(context, to),
+            MeshCommand::UnpinHome => self.decide_home_pin(context, false),
             MeshCommand::AcceptTransfer { generation: n, .. } => Ok(self.decide_accept_transfer(n)),
             MeshCommand::ExpectTransfer(_) => {
                 Err(Refusal::new(ErrorCode::Conflict, "the conversation is already here"))

@@ -1,7 +1,7 @@
 //! The kinds of response to a command.
 
 use wire::change::{
-    Change, Event, Home, Invite, MembersChanged, StreamPosition, TableEvent, UserEvent,
+    Change, Event, Home, Invite, MembersChanged, Setting, StreamPosition, TableEvent, UserEvent,
 };
 use wire::command::Ack;
 use wire::{ConversationId, ConversationKind};
@@ -48,9 +48,11 @@ impl Outcome {
             Event::Reacted(reacted) => Self::acked(change, reacted.seq),
             Event::Created(_) => Self::View { created: true },
             Event::MembersChanged(MembersChanged { restriction: Some(_), .. }) => Self::Noted,
-            Event::MembersChanged(_) | Event::SettingsChanged(_) | Event::Pinned(_) => {
-                Self::View { created: false }
-            }
+            Event::SettingsChanged(changed) => match changed.settings[..] {
+                [Setting::HomePin { home, .. }] => Self::Moving(home),
+                _ => Self::View { created: false },
+            },
+            Event::MembersChanged(_) | Event::Pinned(_) => Self::View { created: false },
             Event::InvitesChanged(changed) => match changed.invites.as_slice() {
                 [Invite { revoked: false, expires_at_ms, .. }] => {
                     Self::Invited { expires_at_ms: *expires_at_ms }

@@ -1,8 +1,9 @@
-//! Commands that move a conversation out of one shard and into another (M1-M4).
+//! Commands that move a conversation out of one shard and into another (M1-M4), or pin it
+//! where it is.
 
-use wire::change::{Change, Event, Home, MovedIn, MovedOut};
+use wire::change::{Change, Event, Home, MovedIn, MovedOut, Setting, SettingsChanged};
 use wire::command::Refusal;
-use wire::{ConversationKind, ErrorCode, ShardId};
+use wire::{ConversationKind, ErrorCode, ShardId, UserId};
 
 use super::{Conversation, Decision, Outcome, not_found};
 use crate::moving::{DecisionContext, Offer};
@@ -22,24 +23,49 @@ impl Conversation {
         context: DecisionContext<'_>,
         to: ShardId,
     ) -> Result<Decision, Refusal> {
+        if to == context.shard {
+            return self.decide_home_pin(context, true);
+        }
+        self.check_movable()?;
+        let out =
+            self.location.move_out(context, self.visible_epoch(context), to, self.head_seq)?;
+        Ok(self.commit(context, Event::MovedOut(out)))
+    }
+
+    /// Pins the conversation in its current home, or unpins it.
+    pub(super) fn decide_home_pin(
+        &self,
+        context: DecisionContext<'_>,
+        is_pinned: bool,
+    ) -> Result<Decision, Refusal> {
+        self.check_movable()?;
+        let home = self.location.placement;
+        if self.follows_members() != is_pinned {
+            return Ok(Decision::AlreadyApplied(Outcome::Moving(home)));
+        }
+        let settings = vec![Setting::HomePin { home, is_pinned }];
+        // An operator is no user, and this ID belongs to nobody who could be erased.
+        let changed = SettingsChanged { by: UserId::app(), settings, recovered_from: None };
+        Ok(self.commit(context, Event::SettingsChanged(changed)))
+    }
+
+    fn check_movable(&self) -> Result<(), Refusal> {
         if self.facts.is_none() {
             return Err(not_found());
         }
         if self.id.kind == ConversationKind::User {
             return Err(Refusal::new(ErrorCode::BadRequest, "a user stream cannot be moved"));
         }
-        if to == context.shard {
-            return Ok(Decision::AlreadyApplied(Outcome::Moving(self.location.placement)));
-        }
-        let out =
-            self.location.move_out(context, self.visible_epoch(context), to, self.head_seq)?;
-        Ok(self.commit(context, Event::MovedOut(out)))
+        Ok(())
     }
 
-    /// Returns whether neither the creator nor an operator has chosen the home. The creator of a
-    /// direct conversation never has.
+    /// Returns whether the home is not pinned. Until an operator changes that, a home is pinned if
+    /// the creator or an operator's move chose it. The creator of a direct conversation never does.
     #[must_use]
     pub fn follows_members(&self) -> bool {
+        if let Some(is_pinned) = self.settings.pin_of(self.location.placement) {
+            return !is_pinned;
+        }
         if self.location.placement.generation > 0 {
             return self.followed_ms.is_some();
         }

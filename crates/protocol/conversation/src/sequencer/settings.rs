@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use smol_str::SmolStr;
 use wire::change::{
-    Change, Event, HistoryVisibility, JoinPolicy, PostPolicy, Setting, SettingsChanged,
+    Change, Event, HistoryVisibility, Home, JoinPolicy, PostPolicy, Setting, SettingsChanged,
 };
 use wire::client::Meta;
 use wire::command::{Actor, Refusal};
@@ -65,6 +65,14 @@ impl Settings {
             _ => None,
         });
         configured.unwrap_or_default()
+    }
+
+    /// Returns whether an operator has pinned or unpinned the conversation in this home.
+    pub(super) fn pin_of(&self, current: Home) -> Option<bool> {
+        self.0.values().find_map(|(setting, _)| match setting {
+            Setting::HomePin { home, is_pinned } if *home == current => Some(*is_pinned),
+            _ => None,
+        })
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
@@ -162,6 +170,9 @@ fn check(setting: &Setting) -> Result<(), Refusal> {
         | Setting::AutoJoin(_)
         | Setting::Frozen(_)
         | Setting::HistoryVisibility(_) => Ok(()),
+        Setting::HomePin { .. } => {
+            Err(Refusal::new(ErrorCode::Forbidden, "only an operator can pin a home"))
+        }
         Setting::Unknown(_) => {
             let message = "this node does not support this setting or value";
             Err(Refusal::new(ErrorCode::UnknownType, message))

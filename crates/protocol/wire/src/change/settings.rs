@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
+use super::Home;
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
 use crate::ids::{Epoch, UserId};
 
@@ -91,6 +92,13 @@ pub enum Setting {
     Meta(SmolStr),
     /// Whether only the application can change the group.
     Frozen(bool),
+    /// An operator's choice whether the conversation stays in its home or follows its senders.
+    HomePin {
+        /// The home to which the choice applies. It ends with the next move.
+        home: Home,
+        /// Whether the conversation stays there.
+        is_pinned: bool,
+    },
     /// A setting or value from a newer version.
     Unknown(Unknown),
 }
@@ -110,6 +118,7 @@ impl Setting {
             | Self::HistoryVisibility(_)
             | Self::AutoJoin(_)
             | Self::Frozen(_)
+            | Self::HomePin { .. }
             | Self::Unknown(_) => false,
         }
     }
@@ -142,7 +151,11 @@ impl Setting {
             Self::JoinPolicy(policy) => *policy == JoinPolicy::default(),
             Self::HistoryVisibility(visibility) => *visibility == HistoryVisibility::default(),
             Self::AutoJoin(is_on) | Self::Frozen(is_on) => !is_on,
-            Self::Name(_) | Self::ExternalId { .. } | Self::Meta(_) | Self::Unknown(_) => false,
+            Self::Name(_)
+            | Self::ExternalId { .. }
+            | Self::Meta(_)
+            | Self::HomePin { .. }
+            | Self::Unknown(_) => false,
         }
     }
 
@@ -160,6 +173,7 @@ impl Setting {
             Self::ExternalId { .. } => 8,
             Self::Meta(_) => 9,
             Self::Frozen(_) => 10,
+            Self::HomePin { .. } => 11,
             Self::Unknown(unknown) => unknown.kind,
         }
     }
@@ -177,6 +191,7 @@ impl Numbered for Setting {
             Self::HistoryVisibility(visibility) => pack(kind, &(*visibility as u8), out),
             Self::AutoJoin(is_on) | Self::Frozen(is_on) => pack(kind, is_on, out),
             Self::ExternalId { text, nonce } => pack(kind, &(text, nonce), out),
+            Self::HomePin { home, is_pinned } => pack(kind, &(home, is_pinned), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -206,6 +221,7 @@ impl Numbered for Setting {
             8 => Self::ExternalId { text: fields.fields()?, nonce: fields.fields()? },
             9 => Self::Meta(fields.fields()?),
             10 => Self::Frozen(fields.fields()?),
+            11 => Self::HomePin { home: fields.fields()?, is_pinned: fields.fields()? },
             _ => return Ok(None),
         }))
     }
@@ -232,3 +248,11 @@ pub struct SettingsChanged {
 }
 
 crate::record!(SettingsChanged);
+
+impl SettingsChanged {
+    /// Returns the user to name as the author, or `None` for an operator's change.
+    #[must_use]
+    pub fn author(&self) -> Option<&UserId> {
+        (!matches!(self.settings[..], [Setting::HomePin { .. }])).then_some(&self.by)
+    }
+}

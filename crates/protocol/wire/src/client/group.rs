@@ -115,7 +115,7 @@ impl SettingsPayload {
                 Setting::Frozen(is_on) => payload.frozen = *is_on,
                 // These are fields of the enclosing payload. A flattened `meta` would lose its text.
                 Setting::Name(_) | Setting::Meta(_) => {}
-                Setting::Unknown(_) => {}
+                Setting::HomePin { .. } | Setting::Unknown(_) => {}
             }
         }
         payload
@@ -283,7 +283,8 @@ impl UpdatedPayload {
         if let Event::MembersChanged(changed) = &change.event {
             base.with_members(change.conversation.kind, changed)
         } else if let Event::SettingsChanged(changed) = &change.event {
-            Self { by: Some(changed.by.to_string()), ..base }.with_settings(&changed.settings)
+            Self { by: changed.author().map(ToString::to_string), ..base }
+                .with_settings(&changed.settings)
         } else if let Event::Pinned(pinned) = &change.event {
             Self { by: Some(pinned.by.to_string()), pins: Some(pinned.pins.clone()), ..base }
         } else if let Event::Expired(expired) = &change.event {
@@ -330,7 +331,7 @@ impl UpdatedPayload {
                 Setting::HistoryVisibility(visibility) => {
                     self.history_visibility = Some(*visibility)
                 }
-                Setting::Unknown(_) => {}
+                Setting::HomePin { .. } | Setting::Unknown(_) => {}
             }
         }
         self

@@ -144,11 +144,14 @@ pub enum MeshCommand {
         /// rejected until every region has that message.
         last_stamp: Position,
     },
-    /// Moves the conversation to another shard of the same zone and durability class.
+    /// Moves the conversation to another shard of the same zone and durability class, and pins it
+    /// there. If it is in that shard already, only pins it.
     Move {
         /// The destination shard.
         to: ShardId,
     },
+    /// Lets the conversation follow its senders. The answer is that of a move to its own shard.
+    UnpinHome,
     /// From the owner of a moving conversation's source shard to the owner of its destination
     /// shard.
     AcceptTransfer {
@@ -316,6 +319,7 @@ impl MeshCommand {
                 pack(222, &(first_seq, detached, after_ver, last_stamp), out)
             }
             Self::Move { to } => pack(66, to, out),
+            Self::UnpinHome => pack(69, &(), out),
             Self::AcceptTransfer { generation, ver, from, epoch } => {
                 pack(67, &(generation, ver, from, epoch), out)
             }
@@ -346,6 +350,7 @@ impl MeshCommand {
                 let (generation, from, epoch, unprojected) = fields.fields()?;
                 Self::ExpectTransfer(ExpectedTransfer { generation, from, epoch, unprojected })
             }
+            69 => Self::UnpinHome,
             80 => Self::NoteActive { conversations: fields.fields()? },
             81 => Self::NoteConsented { conversation: fields.fields()?, since: fields.fields()? },
             125 => {

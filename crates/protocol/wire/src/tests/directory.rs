@@ -20,12 +20,15 @@ fn directory_command_encoding_is_stable() {
     let open = vec![Setting::JoinPolicy(JoinPolicy::Open), Setting::AutoJoin(true)];
     let external_id = Setting::ExternalId { text: "order-1".into(), nonce: 7 };
     let of_app = vec![external_id, Setting::Meta("{}".into()), Setting::Frozen(true)];
+    let pin = Setting::HomePin { home: samples::home(), is_pinned: true };
     let commands = vec![
         ("note-group", note(Catalog::Groups)),
         ("note-open-group", note(Catalog::OpenGroups)),
         ("note-auto-join", note(Catalog::AutoJoin)),
         ("open", Command::from(UserCommand::ChangeSettings(open))),
         ("app-settings", Command::from(UserCommand::ChangeSettings(of_app))),
+        ("home-pin", Command::from(UserCommand::ChangeSettings(vec![pin]))),
+        ("unpin-home", Command::from(MeshCommand::UnpinHome)),
     ];
     check_numbered("directory_command", commands);
 }

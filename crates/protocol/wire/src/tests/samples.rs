@@ -303,7 +303,7 @@ pub(super) fn person() -> PersonView {
     PersonView { profile, private: Some(private) }
 }
 
-fn home() -> Home {
+pub(super) fn home() -> Home {
     Home { generation: 2, shard: shard() }
 }
 

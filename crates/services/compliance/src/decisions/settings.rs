@@ -15,7 +15,10 @@ pub(super) fn of_group(setting: &Setting) -> Option<GroupSetting> {
         Setting::HistoryVisibility(it) => Some(GroupSetting::HistoryVisibility(*it)),
         Setting::Meta(text) => is_empty_meta(text).then_some(GroupSetting::NoMeta),
         Setting::Frozen(it) => Some(GroupSetting::Frozen(*it)),
-        Setting::Name(_) | Setting::ExternalId { .. } | Setting::Unknown(_) => None,
+        Setting::Name(_)
+        | Setting::ExternalId { .. }
+        | Setting::HomePin { .. }
+        | Setting::Unknown(_) => None,
     }
 }
 
