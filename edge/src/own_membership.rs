@@ -1,6 +1,5 @@
 //! Delays the response to a user's own create, join or leave until their stream has recorded it and
-//! (for a group or channel) every region knows the stream's new head, so that their next inbox read
-//! shows it at any edge.
+//! every region knows the stream's new head, so that their next inbox read shows it at any edge.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,10 +53,6 @@ pub(crate) async fn wait_for_inbox(
                 Ok(Answer::InboxEntry { conversation: Some(_), is_member, at_ver, head_ver })
                     if at_ver >= view.head_ver || is_member == (expected == Membership::Joined) =>
                 {
-                    // Opening a direct conversation often precedes a send, which must not be delayed.
-                    if !view.conversation.kind.has_roles() {
-                        return;
-                    }
                     let replicas = route.all_replicas(&route.homes.shard_of(&stream));
                     let mut waits = Vec::new();
                     for replica in replicas {

@@ -110,12 +110,14 @@ async fn a_new_direct_conversation_is_placed_like_a_group_and_keeps_its_blocks()
 async fn a_first_contact_between_distant_regions_arrives_once_and_is_in_the_inbox_at_once() {
     let mesh = Mesh::up_with(&["--wan", "--no-services"]);
     let ann = User::new(&mesh, "us-east", "demo", "ann");
+    let edges = ["us-east", "eu-west", "ap-south"].map(|it| User::new(&mesh, it, "demo", "ann"));
     for region in ["us-east", "ap-south"] {
         let other = User::new(&mesh, region, "demo", region);
         let mut socket = other.connect().await;
         let id = ann.direct(region).await;
-        let (inbox, _) = tokio::join!(ann.get("/v1/inbox"), ann.send(&id, "first"));
-        assert!(inbox.to_string().contains(&id), "{inbox}");
+        let inboxes = futures_util::future::join_all(edges.iter().map(|it| it.get("/v1/inbox")));
+        let (inboxes, _) = tokio::join!(inboxes, ann.send(&id, "first"));
+        assert!(inboxes.iter().all(|it| it.to_string().contains(&id)), "{inboxes:?}");
         other.until_joined(&id).await;
         ann.send(&id, "second").await;
         for expected in ["conversation.joined", "message.new", "message.new"] {

@@ -70,16 +70,7 @@ pub(crate) async fn open(
     let peer = Actor { tenant: actor.tenant.clone(), user: peer, device: None };
     let pair = Pair { shared: &shared, actor, peer, record };
     let answer = Box::pin(pair.find_or_create(may_create)).await?;
-    if let Answer::View { view, created: true } = &answer
-        && shared.route.is_distant(record.shard.zone)
-    {
-        // A send usually follows, which must not wait for the users' streams.
-        for member in [actor, &pair.peer] {
-            shared.dispatcher.anticipate_join(member, view.conversation);
-        }
-    } else {
-        own_membership::wait_for_inbox(&shared.route, actor, &answer, Membership::Joined).await;
-    }
+    own_membership::wait_for_inbox(&shared.route, actor, &answer, Membership::Joined).await;
     let (group, created) = group_payload(&shared, &user, Ok(answer))?;
     if record.is_encrypted() {
         Box::pin(pair.copy_blocks_from_streams(group.conversation_id)).await?;

@@ -1,21 +1,19 @@
 //! Connects the per-shard [`Interest`] to the route below and to the sessions above.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
 use conversation::delivery::StartAt;
 use shard_client::OwnerView;
-use tasks::clock::unix_ms;
 use telemetry::trace::{Kind, Span};
 use tokio::sync::watch;
-use wire::command::{Actor, Answer, Delivery, Query, Refusal};
+use wire::command::{Answer, Delivery, Query, Refusal};
 use wire::signal::SignalDelivery;
 use wire::{ConversationId, UserId};
 
 use super::Interest;
 use super::effects::{Backfill, Effects, Hole, Membership};
 use super::encoder::EventEncoder;
-use super::own_writes::{OwnWrites, Write};
+use super::own_writes::OwnWrites;
 use super::recipient::AttachGuard;
 use crate::admission::shedding::Shedding;
 use crate::auth::erased::ErasedUsers;
@@ -106,24 +104,6 @@ impl Dispatcher {
             interest.attach(session, conversation, from, guard, &mut effects);
         });
         self.apply(effects);
-    }
-
-    /// Acts on the creation of a user's conversation before their stream reports it: attaches their
-    /// sessions at this edge, and makes their inbox reads here wait for it.
-    pub(crate) fn anticipate_join(self: &Arc<Self>, member: &Actor, conversation: ConversationId) {
-        self.own_writes.record(member, conversation, Write::Sent { seq: 0, ts_ms: unix_ms() });
-        let Some(stream) = self.route.env.world.user_stream_id(&member.tenant, &member.user) else {
-            return;
-        };
-        let sessions: Vec<_> = self.route.interest(&stream, |interest| {
-            let live =
-                interest.conversations.get(&stream).into_iter().flat_map(|it| it.watched.live());
-            live.map(|recipient| recipient.session.clone()).collect()
-        });
-        // A cursor can only name the conversations that the stream lists.
-        for session in sessions.iter().filter(|it| !it.has_cursor.load(Ordering::Relaxed)) {
-            self.attach(session, conversation, StartAt::After(0), None);
-        }
     }
 
     /// Queries the changes that the feed has skipped.

@@ -24,7 +24,7 @@ const USERS_MAX: usize = 16_384;
 pub(crate) enum Write {
     /// A read receipt.
     Read { seq: u64 },
-    /// A new message, or with a `seq` of 0 a new conversation.
+    /// A new message.
     Sent { seq: u64, ts_ms: u64 },
     /// An edit or a deletion.
     Revised { ver: u64 },
