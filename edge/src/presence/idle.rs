@@ -27,13 +27,13 @@ impl Presences {
     }
 
     /// Returns whether all of the user's sessions at this edge are unattended or, if there are none,
-    /// whether the hub reports the user as away.
+    /// whether the hub knows of no attended one. It reports an invisible user as offline.
     pub(crate) async fn is_away(&self, actor: &Actor) -> bool {
         let user = user_key(actor);
         let is_attended = self.state.lock().devices.is_attended(&user);
         match is_attended {
             Some(is_attended) => !is_attended,
-            None => self.lookup_own(&user).await == Presence::Away,
+            None => !self.lookup_own(&user).await.is_attended(),
         }
     }
 

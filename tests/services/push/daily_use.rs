@@ -61,7 +61,7 @@ async fn an_unattended_session_cancels_neither_a_push_nor_its_retry() {
         if let Some(elsewhere) = &elsewhere {
             eventually("the presence to be published", || async {
                 let own = elsewhere.get(&format!("/v1/presence?ids={name}")).await;
-                (own["presence"][0]["state"] == state).then_some(())
+                (own["presence"][0]["state"] == state.replace("invisible", "offline")).then_some(())
             })
             .await;
         }
@@ -87,7 +87,8 @@ async fn an_unattended_session_cancels_neither_a_push_nor_its_retry() {
     tokio::join!(
         forget_tab("away", "away", None),
         forget_tab("invisible", "invisible", None),
-        forget_tab("roaming", "away", Some("us-east"))
+        forget_tab("roaming", "away", Some("us-east")),
+        forget_tab("hiding", "invisible", Some("us-east"))
     );
 }
 
