@@ -23,10 +23,9 @@ pub(crate) const WHOLE: u64 = 0;
 /// Maximum number of messages and groups that use one file. An access check may need one query for
 /// each.
 const REFERENCES_MAX: usize = 200;
-/// Maximum number of pending references, whose sends may have failed. A further one replaces the
-/// oldest. If the replaced send was committed, the consumer adds its reference again, and the newer
-/// references keep the file until then.
-const PENDING_MAX: usize = 32;
+/// A send that has been pending for this long has probably failed, so another may take its place. If
+/// it was committed after all, the consumer adds its reference again.
+const SEND_MS: u64 = 60_000;
 /// Maximum number of open reports that keep one file.
 const REPORTS_MAX: usize = 500;
 
@@ -221,13 +220,8 @@ impl Record {
             }
             return Ok(());
         }
-        if matches!(new, Reference::Pending { .. }) {
-            self.make_room_for_pending();
-        }
         if self.references.len() >= REFERENCES_MAX && !self.references.contains_key(name) {
-            let message =
-                format!("a file can be posted at most {REFERENCES_MAX} times; upload it again");
-            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
+            self.make_room_for(new)?;
         }
         self.references.insert(name.to_owned(), new);
         Ok(())
@@ -248,15 +242,26 @@ impl Record {
         (!self.reports.is_empty()).then(|| format!("{}/evidence", self.key))
     }
 
-    fn make_room_for_pending(&mut self) {
+    /// Removes the oldest pending reference. Only a committed use displaces a send in progress.
+    fn make_room_for(&mut self, new: Reference) -> Result<(), Refusal> {
         let pending = self.references.iter().filter_map(|(name, reference)| {
             let Reference::Pending { at_ms, .. } = reference else { return None };
             Some((*at_ms, name.clone()))
         });
-        let pending: Vec<_> = pending.collect();
-        if let Some((_, oldest)) = pending.iter().min().filter(|_| pending.len() >= PENDING_MAX) {
-            self.references.remove(oldest);
+        let Some((oldest_ms, oldest)) = pending.min() else {
+            let message =
+                format!("a file can be posted at most {REFERENCES_MAX} times; upload it again");
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
+        };
+        if matches!(new, Reference::Pending { at_ms, .. } if at_ms.abs_diff(oldest_ms) < SEND_MS) {
+            let message = format!(
+                "a file can be posted at most {REFERENCES_MAX} times, including the attempts of \
+                 the last minute; wait, or upload it again"
+            );
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
+        self.references.remove(&oldest);
+        Ok(())
     }
 
     /// Removes the references of these messages. They are matched by position, because the id of a
@@ -410,15 +415,25 @@ mod tests {
     }
 
     #[test]
+    fn a_send_in_progress_never_loses_its_reference_to_another() {
+        let mut record = record(1, None);
+        let accepted =
+            (0..300).filter(|n| record.add_reference(&n.to_string(), pending(5, *n)).is_ok());
+        let accepted: Vec<_> = accepted.collect();
+        assert_eq!(accepted.len(), REFERENCES_MAX);
+        assert!(accepted.iter().all(|n| record.references.contains_key(&n.to_string())));
+    }
+
+    #[test]
     fn failed_sends_do_not_use_up_the_references() {
         let mut record = record(1, None);
         record
             .add_reference("m", Reference::Posted { conversation: conversation(), seq: 5 })
             .unwrap();
         for n in 0..300 {
-            record.add_reference(&n.to_string(), pending(5, n)).unwrap();
+            record.add_reference(&n.to_string(), pending(5, n * 1_000)).unwrap();
         }
-        assert_eq!(record.references.len(), PENDING_MAX + 1);
-        assert!(record.is_posted() && record.references.contains_key("268"));
+        assert_eq!(record.references.len(), REFERENCES_MAX);
+        assert!(record.is_posted() && record.references.contains_key("299"));
     }
 }
