@@ -31,6 +31,9 @@ async fn a_profile_is_visible_in_every_region_and_its_settings_only_to_its_user(
     let several = http::get(&far, "/v1/users?ids=bob,ann", &bob).await;
     assert_eq!(several.body["users"][1], expected);
     assert_eq!(several.body["users"][0]["user_id"], "bob");
+    let longest: Vec<_> = (0..200).map(|n| format!("{n:0>128}")).collect();
+    let most = http::get(&far, &format!("/v1/users?ids={}", longest.join("%2C")), &bob).await;
+    assert_eq!(most.status, 200);
 
     let long = json!({"display_name": "x".repeat(129)});
     assert_eq!(call("PATCH", &near, "/v1/users/me", &ann, long).await.code(), "too_large");
