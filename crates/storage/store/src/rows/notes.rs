@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use conversation::projection::{
     ClusteringKey, DeletedReplyRow, MessageRow, Partition, Projection, ReactionRow, ReactorRow,
-    ThreadRow, is_from_before,
+    ReplyRow, ThreadRow, is_from_before,
 };
 use conversation::sequencer::{LoadedMessage, RequiredMessage};
 use futures_util::future::try_join3;
@@ -164,13 +164,35 @@ pub(super) async fn threads(
         let count = u32::try_from(deleted.len()).unwrap_or(u32::MAX);
         thread.replies = thread.replies.saturating_sub(count);
         if thread.replies > 0 && deleted.last() == Some(&thread.last_seq) {
-            let replies = rows.replies(id, thread.root, 0, thread.last_seq, ROWS_MAX).await?;
-            let last = replies.into_iter().rfind(|seq| deleted.binary_search(seq).is_err());
+            let last = last_remaining_reply(rows, thread, deleted).await?;
             // The other replies may have expired, and the count still includes them.
             thread.last_seq = last.unwrap_or(thread.root);
         }
     }
     Ok(threads)
+}
+
+/// Returns the seq of a thread's last reply that was neither deleted nor lost in a failover.
+async fn last_remaining_reply(
+    rows: &impl Rows,
+    thread: &ThreadRow,
+    deleted: &[u64],
+) -> Result<Option<u64>, StoreError> {
+    let (id, root) = (thread.conversation, thread.root);
+    let keys = [0, thread.last_seq].map(|seq| ClusteringKey::Pair(root, seq).to_bytes());
+    let bucket = Partition::bucket(id, root);
+    for value in rows.range_by_key(Kind::Reply, &bucket, keys, ROWS_MAX).await?.iter().rev() {
+        let ReplyRow { seq, at, .. } = decode::<ReplyRow>(rows, value)?;
+        if deleted.binary_search(&seq).is_ok() {
+            continue;
+        }
+        if !is_from_before(at, thread.at.epoch)
+            || SentEpochs::read(rows, id, vec![seq]).await?.is_current(seq, at)
+        {
+            return Ok(Some(seq));
+        }
+    }
+    Ok(None)
 }
 
 fn annotations_for(

@@ -78,6 +78,7 @@ struct Sent {
 struct History {
     store: std::sync::Arc<dyn Store>,
     state: Conversation,
+    epoch: Epoch,
     slot: u64,
     body: String,
     messages: Vec<Sent>,
@@ -89,25 +90,25 @@ impl History {
         self.slot += 1;
         let changes = changes.into_iter().map(Into::into).collect();
         let frame =
-            LogFrame { epoch: Epoch(1), slot: Slot(self.slot), ts_ms: 1, changes, receipts };
+            LogFrame { epoch: self.epoch, slot: Slot(self.slot), ts_ms: 1, changes, receipts };
         for change in &frame.changes {
             self.state.apply(change, frame.at()).unwrap();
         }
-        self.store.project(SHARD, project_all(&[frame])).await.unwrap();
+        self.store.project(self.state.id().shard, project_all(&[frame])).await.unwrap();
     }
 
     async fn run(&mut self, by: usize, command: UserCommand) {
         let actor = Actor { tenant: TenantId::new("demo").unwrap(), user: user(by), device: None };
         let command = Command::from(command);
         if let Some(required) = self.state.needs_message(&actor, &command) {
-            let loaded = self.store.message(ID, &required).await.unwrap();
+            let loaded = self.store.message(self.state.id(), &required).await.unwrap();
             self.state.load_message(self.state.messages_generation(), &required, loaded);
         }
         let starts = Starts::default();
         let context = DecisionContext {
             now_ms: 1_000 + self.slot,
-            shard: SHARD,
-            epoch: Epoch(1),
+            shard: self.state.id().shard,
+            epoch: self.epoch,
             starts: &starts,
             edit_window_ms: None,
             custom_reactions: &[],
@@ -213,7 +214,7 @@ impl History {
     }
 }
 
-async fn start(body: String) -> History {
+async fn start(id: ConversationId, body: String) -> History {
     let world = Simulated::new(SimulatedOptions {
         seed: 1,
         regions: REGIONS.to_vec(),
@@ -221,16 +222,23 @@ async fn start(body: String) -> History {
         fault_profile: FaultProfile::calm(),
         sync_all: false,
     });
-    let (store, state) = (world.store(SHARD.home), Conversation::empty(ID));
-    let mut history =
-        History { store, state, slot: 0, body, messages: Vec::new(), read: [0; USERS] };
+    let (store, state) = (world.store(SHARD.home), Conversation::empty(id));
+    let mut history = History {
+        store,
+        state,
+        epoch: Epoch(1),
+        slot: 0,
+        body,
+        messages: Vec::new(),
+        read: [0; USERS],
+    };
     let members = (1..USERS).map(user).collect();
     history.run(0, UserCommand::create_group("tea", members)).await;
     history
 }
 
 async fn check(steps: Vec<Step>, body: String) {
-    let mut history = start(body).await;
+    let mut history = start(ID, body).await;
     for step in steps {
         history.step(step).await;
         for reader in 0..USERS {
@@ -250,7 +258,7 @@ async fn counts_are_exact_behind_many_or_long_messages_of_a_blocked_user() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deleted_reply_is_not_the_last_one_after_the_earlier_replies_have_expired() {
-    let mut history = start("hi".into()).await;
+    let mut history = start(ID, "hi".into()).await;
     for thread in [None, Some(1), Some(1)] {
         history.run(0, UserCommand::Send(Draft { thread, ..history.draft(0) })).await;
     }
@@ -262,6 +270,26 @@ async fn a_deleted_reply_is_not_the_last_one_after_the_earlier_replies_have_expi
     history.store.project(SHARD, vec![removal]).await.unwrap();
     let notes = history.store.notes(ID, 1, 1, &user(0)).await.unwrap();
     assert_eq!(notes[0].thread_last_seq, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reply_that_was_lost_in_a_failover_does_not_become_the_last_one() {
+    let id = ConversationId { shard: ShardId { durability: Durability::Region, ..SHARD }, ..ID };
+    let mut history = start(id, "hi".into()).await;
+    let send = async |history: &mut History, thread| {
+        history.run(0, UserCommand::Send(Draft { thread, ..history.draft(0) })).await;
+    };
+    send(&mut history, None).await;
+    send(&mut history, Some(1)).await;
+    let replicated = history.state.clone();
+    send(&mut history, Some(1)).await;
+    (history.state, history.epoch) = (replicated, Epoch(2));
+    send(&mut history, None).await;
+    send(&mut history, Some(1)).await;
+    let (client_msg_id, amendment) = (history.request_id(), Amendment::Delete);
+    history.run(0, UserCommand::Amend { client_msg_id, seq: 4, amendment }).await;
+    let notes = history.store.notes(id, 1, 1, &user(0)).await.unwrap();
+    assert_eq!(notes[0].thread_last_seq, 2);
 }
 
 proptest! {
