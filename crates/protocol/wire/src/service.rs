@@ -188,11 +188,28 @@ pub fn locator(tenant: &TenantId, region: Option<RegionId>, rest: &str) -> Strin
     format!("~{}.{region}.{rest}", HEXLOWER.encode(name))
 }
 
-/// Parses the output of [`locator`].
+/// Inserts a tag into a locator: `TENANT.REGION-TAG.rest`. The tag must contain no dot.
+#[must_use]
+pub fn tag_locator(locator: &str, tag: &str) -> String {
+    let end = locator.match_indices('.').nth(1).map_or(locator.len(), |(end, _)| end);
+    format!("{}-{tag}{}", &locator[..end], &locator[end..])
+}
+
+/// Splits the output of [`tag_locator`] into its arguments.
+#[must_use]
+pub fn untag_locator(locator: &str) -> Option<(String, &str)> {
+    let (tenant, rest) = locator.split_once('.')?;
+    let (region, rest) = rest.split_once('.')?;
+    let (region, tag) = region.split_once('-')?;
+    Some((format!("{tenant}.{region}.{rest}"), tag))
+}
+
+/// Parses the output of [`locator`] or [`tag_locator`].
 #[must_use]
 pub fn parse_locator(locator: &str) -> Option<(TenantId, Option<RegionId>, &str)> {
     let (tenant, rest) = locator.split_once('.')?;
     let (region, rest) = rest.split_once('.')?;
+    let region = region.split_once('-').map_or(region, |(region, _tag)| region);
     let region = if region == "any" { None } else { Some(RegionId(region.parse().ok()?)) };
     let tenant = match tenant.strip_prefix('~') {
         Some(hex) => String::from_utf8(HEXLOWER.decode(hex.as_bytes()).ok()?).ok()?,

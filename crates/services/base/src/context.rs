@@ -91,7 +91,7 @@ pub struct ServiceContext {
     pub dir: PathBuf,
     /// Base directory for relative paths in the configuration.
     pub config_dir: PathBuf,
-    /// A service records the secret URLs that it issues here.
+    /// A service issues its secret URLs through this.
     pub known_urls: Arc<KnownUrls>,
     /// Set from the node's start until the erasures that a restored store has lost are repeated.
     pub is_restoring: Arc<AtomicBool>,
@@ -136,7 +136,7 @@ impl ServiceContext {
             egress,
             dir,
             config_dir,
-            known_urls: Arc::default(),
+            known_urls: Arc::new(KnownUrls::new(mesh_id)),
             is_restoring: Arc::default(),
             mesh,
             log_store,

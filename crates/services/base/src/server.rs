@@ -118,7 +118,7 @@ impl Server {
             self.slots.acquire(peer, head, &client, handler.calls(), handler.channels_max())?;
         let reply = catch_panic(handler.call(call)).await;
         if let Some(secret) = secret.filter(|_| reply.is_ok()) {
-            self.context.known_urls.insert(&secret);
+            self.context.known_urls.on_served(&secret);
         }
         Ok((reply?, slots))
     }
@@ -153,7 +153,7 @@ impl Slots {
         let bound = match client {
             Client::User(user) if user.is_app() => CALLS.per_tenant,
             Client::User(_) | Client::Url(_) => CALLS.per_user,
-            // This includes the first use of valid URLs that another node has issued.
+            // This includes the first use of a valid URL without a tag.
             Client::UnknownUrls => channels_max * 2 / 5,
             Client::Node => CALLS.total,
         };
@@ -314,8 +314,8 @@ mod tests {
     }
 
     fn acquire(slots: &Slots, edge: usize, head: &CallHead) -> Result<Vec<Slot>, Refusal> {
-        let known_urls = KnownUrls::default();
-        known_urls.insert("valid");
+        let known_urls = KnownUrls::new(topology::MeshId(1));
+        known_urls.on_served("valid");
         let peer = format!("r1/edge/{edge}").parse().unwrap();
         slots.acquire(&peer, head, &Client::of(head, &known_urls), CALLS, CHANNELS)
     }
@@ -350,6 +350,16 @@ mod tests {
         assert!(acquire(&slots, 2, &head("hooks", "a", 0, 999)).is_ok());
         let own = CallHead::new("hooks", "check_bot", TenantId::new("t0").unwrap());
         assert!(acquire(&slots, 1, &CallHead { path: vec!["bot:1".into()], ..own }).is_ok());
+    }
+
+    #[test]
+    fn a_url_is_known_at_a_node_that_did_not_issue_it() {
+        let [issuer, other, foreign] = [1, 1, 2].map(|id| KnownUrls::new(topology::MeshId(id)));
+        let url = issuer.issue("t-0.any.secret-1.x");
+        assert!(other.contains(&url) && !foreign.contains(&url));
+        assert!(!other.contains(&url.replace("secret", "guess")));
+        let parse = wire::service::parse_locator;
+        assert_eq!(parse(&url), Some((TenantId::new("t-0").unwrap(), None, "secret-1.x")));
     }
 
     #[test]

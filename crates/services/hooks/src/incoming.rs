@@ -167,7 +167,7 @@ impl Incoming {
         let detail = json!({"conversation_id": conversation, "hook_id": hook.id});
         audit::perform(&self.context, &actor, "hook.create", detail, table.update(&key, add))
             .await?;
-        self.context.known_urls.insert(&secret);
+        let secret = self.context.known_urls.issue(&secret);
         let url = Some(format!("{}/v1/hooks/{secret}", call.head.public_url));
         Ok(Reply::json(201, &HookView { url, ..hook.view(conversation) }))
     }

@@ -251,7 +251,8 @@ async fn mail(recipient: &Recipient, id: &str, unread: &[Unread]) -> Outcome {
         });
     }
     let url = mailer.public_url.as_ref().unwrap_or(&subscriber.public_url).trim_end_matches('/');
-    let email = text::compose(&sections, url, &subscriber.ticket(&recipient.actor));
+    let ticket = recipient.shared.context.known_urls.issue(&subscriber.ticket(&recipient.actor));
+    let email = text::compose(&sections, url, &ticket);
     Box::pin(mailer.send(address, id, email)).await
 }
 

@@ -182,7 +182,7 @@ async fn show(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     }
     let ticket = sign(id, expires_at_ms, &url_secret(&output, cutoffs.as_ref()));
     let ticket = locator(&actor.tenant, Some(output.region), &ticket);
-    shared.context.known_urls.insert(&ticket);
+    let ticket = shared.context.known_urls.issue(&ticket);
     let edge = call.head.public_url.trim_end_matches('/');
     let ready = TakeoutPayload {
         state: TakeoutState::Ready,

@@ -114,7 +114,7 @@ impl<'a> Links<'a> {
             let region =
                 (is_single && self.file.bucket(id.region()).is_none()).then(|| id.region());
             let ticket = locator(tenant, region, &ticket.sign(&record.key));
-            shared.context.known_urls.insert(&ticket);
+            let ticket = shared.context.known_urls.issue(&ticket);
             return Ok(format!("{}/v1/blobs/{ticket}", self.edge_url));
         };
         shared.context.egress.check_host(*zone, url.host_str().unwrap_or_default())?;
