@@ -136,6 +136,22 @@ async fn an_expiring_link_is_replaced_while_in_use_and_can_still_be_revoked() {
 }
 
 #[tokio::test]
+async fn a_link_is_replaced_again_while_its_certificate_awaits_renewal() {
+    let ca = MeshCa::create().unwrap();
+    let [one, two] = ["r1/core/1", "r1/core/2"].map(|id| Mesh::start(options(&ca, id)).unwrap());
+    one.add_peer(two.node(), two.local_addr());
+    wait_for_liveness(&one, "r1/core/2", true).await;
+    let (link, expiry) = (one.ctx().peers.link(two.node()).unwrap(), two.certificate_expiry());
+    for (left_s, next_left_s) in [(900, Some(600)), (500, Some(250)), (60, Some(30)), (10, None)] {
+        let skew_ms =
+            crate::wall_clock::signed_difference(clock::unix_ms(), (expiry - left_s) * 1_000);
+        one.ctx().wall_clock.correct(skew_ms);
+        crate::review::schedule_replacement(one.ctx(), &link);
+        assert_eq!(link.replace_at.lock().map(|due| expiry - due), next_left_s);
+    }
+}
+
+#[tokio::test]
 async fn an_untrusted_certificate_is_a_refusal_but_a_shutdown_is_not() {
     let is_refusal = |error: ConnectionError| crate::dial::DialError::from(error).is_refusal();
     let (ca, foreign) = (MeshCa::create().unwrap(), MeshCa::create().unwrap());

@@ -12,6 +12,8 @@ use crate::{codes, edge_pool, proof, tls};
 
 /// A link is replaced this long before its certificate expires, so that its calls can finish.
 const REPLACEMENT_LEAD_S: u64 = 600;
+/// Expiry is checked no more often than this.
+const REPLACEMENT_LEAD_MIN_S: u64 = 10;
 
 /// Returns the peer's certificate chain, leaf first.
 pub(crate) fn peer_chain(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
@@ -42,9 +44,10 @@ pub(crate) fn schedule_replacement(ctx: &NodeContext, link: &Link) {
     }
     let chain = peer_chain(&link.connection).unwrap_or_default();
     let expires_at = proof::expires_at(&chain, &[]).min(ctx.tls().expires_at());
-    let due = expires_at.saturating_sub(REPLACEMENT_LEAD_S);
-    // A new link that is already due has a certificate that was not renewed.
-    *link.replace_at.lock() = (due > ctx.wall_clock.unix_ms() / 1000).then_some(due);
+    let left_s = expires_at.saturating_sub(ctx.wall_clock.unix_ms() / 1000);
+    // A certificate that has not been renewed yet gets another chance after half of its remaining time.
+    let lead_s = if left_s > REPLACEMENT_LEAD_S { REPLACEMENT_LEAD_S } else { left_s.div_ceil(2) };
+    *link.replace_at.lock() = (lead_s >= REPLACEMENT_LEAD_MIN_S).then(|| expires_at - lead_s);
 }
 
 /// Closes one link that was authenticated with a certificate that has since expired. A peer that
