@@ -2996,6 +2996,7 @@ components:
       additionalProperties: true
       properties:
         deactivated: {"type": "boolean", "description": "True if a tenant admin has deactivated the account."}
+        reset_paused: {"type": "boolean", "description": "True if its reset link is rejected because the admin who created it has lost their access."}
         roles: {"type": "array", "description": "The tenant roles.", "items": {"type": "string"}}
         user_id: {"type": "string", "description": "The opaque user id."}
         username: {"type": "string", "description": "The username as it was registered."}
@@ -3201,7 +3202,7 @@ components:
       required: ["user_id", "name", "created_by", "created_ms", "paused"]
       additionalProperties: true
       properties:
-        created_by: {"type": "string", "description": "The admin who created the bot or last replaced its token."}
+        created_by: {"type": "string", "description": "The admin who created the bot or last resumed it or replaced its token."}
         created_ms: {"type": "integer", "description": "When the bot was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         name: {"type": ["string", "null"], "description": "The display name."}
         paused: {"type": "boolean", "description": "Whether its token is rejected because its creator was signed out, demoted or suspended.", "readOnly": true}
@@ -4023,7 +4024,7 @@ components:
         created_ms: {"type": "integer", "description": "When the webhook was created, in Unix milliseconds.", "format": "int64", "minimum": 0}
         hook_id: {"type": "string"}
         name: {"type": ["string", "null"], "description": "The default `username` of its messages."}
-        paused: {"type": "boolean", "description": "Whether its posts are rejected because its creator was signed out or suspended."}
+        paused: {"type": "boolean", "description": "Whether its posts are rejected because its creator was signed out, is suspended, or may no longer manage it."}
         url: {"type": "string", "description": "The secret URL. Returned only on creation."}
         user_id: {"type": "string", "description": "The `sender` of the webhook's messages."}
       examples:
@@ -4158,9 +4159,10 @@ components:
     InviteEntry:
       type: "object"
       description: "An invite link. Its code is not stored, so it cannot be listed."
-      required: ["invite_id", "invited_by", "expires_at_ms", "uses", "paused"]
+      required: ["invite_id", "conversation_id", "invited_by", "expires_at_ms", "uses", "paused"]
       additionalProperties: true
       properties:
+        conversation_id: {"type": "string", "description": "Its group."}
         expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "format": "int64", "minimum": 0}
         invite_id: {"type": "string", "description": "The id with which the link can be revoked. It cannot be used to join."}
         invited_by: {"type": "string", "description": "The creator of the link."}
@@ -4168,7 +4170,7 @@ components:
         paused: {"type": "boolean", "description": "Whether the link is rejected because its creator was signed out or suspended."}
         uses: {"type": "integer", "description": "Number of users who have joined with the link.", "format": "int64", "minimum": 0}
       examples:
-        - {"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "paused": false, "uses": 3}
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "paused": false, "uses": 3}
     InvitePreview:
       type: "object"
       description: "Response to `GET /v1/invites/{code}`."
@@ -4199,7 +4201,7 @@ components:
       properties:
         invites: {"type": "array", "description": "The links that can currently be used, oldest first.", "items": {"$ref": "#/components/schemas/InviteEntry"}}
       examples:
-        - {"invites": [{"expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "paused": false, "uses": 3}]}
+        - {"invites": [{"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "max_uses": 10, "paused": false, "uses": 3}]}
     IssuerEntry:
       type: "object"
       description: "An identity provider that supports the authorization code flow with PKCE."
@@ -4740,6 +4742,16 @@ components:
         show_presence: {"description": "Who can see the user's presence and last-seen time.", "anyOf": [{"$ref": "#/components/schemas/ShowPresence"}, {"type": "null"}]}
       examples:
         - {"show_last_seen": false}
+    PausedInvitesResponse:
+      type: "object"
+      description: "Response to `GET /v1/paused-invites`."
+      required: ["invites", "next"]
+      additionalProperties: true
+      properties:
+        invites: {"type": "array", "description": "The paused links of a page of the tenant's conversations. It can be empty before the last page.", "items": {"$ref": "#/components/schemas/InviteEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"invites": [{"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "expires_at_ms": 1767312000000, "invite_id": "5f0c1d2e3a4b5c6d7e8f9a0b1c2d3e4f", "invited_by": "alice", "paused": true, "uses": 3}], "next": null}
     PermissionsResponse:
       type: "object"
       description: "Response to `GET /v1/groups/{id}/permissions`."
@@ -4747,6 +4759,7 @@ components:
       additionalProperties: true
       properties:
         may_post: {"type": "boolean", "description": "False if the caller is muted, or if `post_policy` excludes their role."}
+        muted_for_ms: {"type": "integer", "description": "The time that remains of the caller's timed mute, which ends without an event.", "format": "int64", "minimum": 0}
       examples:
         - {"may_post": true}
     PlaceLegalHold:
@@ -5116,7 +5129,7 @@ components:
         context: {"type": "array", "description": "The preceding messages, oldest first.", "items": {"$ref": "#/components/schemas/MessageCopy"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
         field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "x-extensible-enum": ["group_name", "topic", "display_name", "status_text", "reaction", "username", null]}
-        message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent if the evidence was erased."}
+        message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent once the report is dismissed, or its evidence has expired or was erased."}
         note: {"type": "string", "description": "The reporter's note."}
         reason: {"type": "string", "description": "The reporter's reason, or the name of the rule."}
         report_id: {"type": "string"}

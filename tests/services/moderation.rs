@@ -1,6 +1,7 @@
 //! End-to-end tests of moderation.
 
 mod classifier;
+mod evidence;
 mod files;
 mod reports;
 mod rules;

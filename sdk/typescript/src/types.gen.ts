@@ -6738,7 +6738,7 @@ export interface components {
              * @enum {string}
              */
             field?: "group_name" | "topic" | "display_name" | "status_text" | "reaction" | "username" | null;
-            /** @description The reported message. Absent if the evidence was erased. */
+            /** @description The reported message. Absent once the report is dismissed, or its evidence has expired or was erased. */
             message?: components["schemas"]["MessageCopy"];
             /** @description The reporter's note. */
             note?: string;

@@ -25,10 +25,19 @@ const UNLISTED_PREFIX: char = '-';
 const LISTED_AFTER: &str = ".";
 
 /// The id of a journal entry. Its text form has at most 43 characters from `0-9a-f-`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct EntryId {
     segment: u32,
     key: String,
+}
+
+impl EntryId {
+    /// Returns the time with which the entry was appended.
+    #[must_use]
+    pub fn ts_ms(&self) -> u64 {
+        let countdown = self.key.get(..12).and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        TS_MS_MAX - countdown.unwrap_or(0)
+    }
 }
 
 impl fmt::Display for EntryId {

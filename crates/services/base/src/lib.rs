@@ -20,6 +20,7 @@
 //! | [`revocations`] | the revoked tokens, which edges reject |
 //! | [`erasure_grace`] | the users and conversations whose erasure can still be cancelled |
 //! | [`legal_holds`] | delays the removal of files until legal holds have copied them |
+//! | [`evidence`] | when the evidence of a report expires, and when a rule may still need a file |
 //! | [`losses`] | the conversations whose lost messages an operator has given up |
 //! | [`call`] | the requests that edges forward to a service |
 //! | [`server`] | accepts these requests, enforcing data residency and concurrency limits |
@@ -45,6 +46,7 @@ pub mod decisions;
 mod edges;
 pub mod egress;
 pub mod erasure_grace;
+pub mod evidence;
 pub mod forget;
 pub mod groups;
 pub mod jobs;

@@ -21,6 +21,7 @@ impl Handler for Api {
         let shared = &self.0;
         match call.operation().split('.').next().unwrap_or_default() {
             "retention" => Box::pin(crate::retention::call(shared, call)).await,
+            "evidence" => Box::pin(crate::retention::evidence::cutoffs(shared, call)).await,
             "erasure" => Box::pin(crate::erasure::call(shared, call)).await,
             "decisions" => Box::pin(crate::decisions::call(shared, call)).await,
             "holds" => Box::pin(crate::holds::call(shared, call)).await,

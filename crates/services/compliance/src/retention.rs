@@ -1,6 +1,7 @@
 //! A tenant's retention policy: its API, its grace period, and the [sweep] that enforces it.
 
 mod bound;
+pub(crate) mod evidence;
 mod index;
 mod policy;
 mod sweep;

@@ -8,18 +8,21 @@ use std::sync::Arc;
 
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
+use service::jobs::Scheduler;
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
+use wire::Durability;
 use wire::change::Event;
 
 use self::batch::Batch;
 use self::check::Check;
+use crate::reports::expiry::Expiry;
 use crate::rules::rates::RecentSends;
 use crate::shown::Shown;
 use crate::tenants::Tenants;
 
-pub(crate) const NAME: &str = "moderation";
+pub(crate) const NAME: &str = service::evidence::MODERATION;
 /// Changes older than this are not checked, because a new consumer starts at the beginning of the
 /// log.
 const AGE_MS_MAX: u64 = 24 * 3_600_000;
@@ -28,11 +31,13 @@ pub(crate) struct RuleConsumer {
     tenants: Arc<Tenants>,
     sends: RecentSends,
     batch: Batch,
+    expiry: Scheduler<()>,
 }
 
 impl RuleConsumer {
     pub(crate) fn new(tenants: Arc<Tenants>) -> Self {
-        Self { tenants, sends: RecentSends::new(), batch: Batch::default() }
+        let expiry = Scheduler::new(&tenants.context.tasks, "evidence expiry");
+        Self { tenants, sends: RecentSends::new(), batch: Batch::default(), expiry }
     }
 }
 
@@ -40,6 +45,13 @@ impl RuleConsumer {
 impl Consumer for RuleConsumer {
     fn name(&self) -> &'static str {
         NAME
+    }
+
+    fn begin(&mut self, context: &ConsumerContext) {
+        // Single-region shards have no tables.
+        if context.shard().durability == Durability::MultiRegion {
+            self.expiry.wake((), || Expiry::new(self.tenants.context.clone(), context.shard()));
+        }
     }
 
     async fn on_frame(

@@ -4,6 +4,7 @@
 pub(crate) mod actions;
 pub(crate) mod erasure;
 pub(crate) mod evidence;
+pub(crate) mod expiry;
 pub(crate) mod files;
 mod franking;
 pub(crate) mod intake;
@@ -23,6 +24,10 @@ use self::evidence::Evidence;
 use crate::rules::Verdict;
 use crate::shown::{Field, Label};
 
+/// The name of the journal of reports.
+const ROWS: &str = "reports";
+/// The size of a page when a whole journal is read.
+const PAGE_ENTRIES: u16 = 200;
 /// Maximum number of reports scanned for one page that is filtered by state.
 const SCAN_MAX: u16 = 2_000;
 
@@ -121,6 +126,14 @@ impl Report {
         if is_open { State::Open } else { State::Resolved }
     }
 
+    /// Returns when the report was resolved.
+    fn decided_ms(&self) -> Option<u64> {
+        if self.verdict == Some(Verdict::Delete) {
+            return Some(self.ts_ms);
+        }
+        self.actions.first().map(|decision| decision.ts_ms)
+    }
+
     fn has(&self, action: Action) -> bool {
         self.actions.iter().any(|decision| decision.action == action)
     }
@@ -158,7 +171,7 @@ pub(crate) struct ReportView {
     state: State,
     #[serde(flatten)]
     report: Report,
-    /// `None` if the evidence was erased.
+    /// `None` once the evidence is deleted.
     #[serde(flatten)]
     evidence: Option<Evidence>,
 }
@@ -181,7 +194,7 @@ pub(crate) struct Reports<'a> {
 impl<'a> Reports<'a> {
     pub(crate) fn new(context: &'a ServiceContext, tenant: &'a TenantId) -> Self {
         let journal = |name| Journal::new(context, tenant, name);
-        Self { rows: journal("reports"), evidence: journal("evidence") }
+        Self { rows: journal(ROWS), evidence: journal("evidence") }
     }
 
     /// Stores a report. Repeating the call with the same time and `name` has no effect.
@@ -191,6 +204,11 @@ impl<'a> Reports<'a> {
         report: &Report,
         evidence: &Evidence,
     ) -> Result<EntryId, Refusal> {
+        // A repetition must not bring deleted evidence back.
+        let id = self.rows.next_id(report.ts_ms, name).await?;
+        if self.rows.get::<Row>(&id).await?.is_some() {
+            return Ok(id);
+        }
         let files =
             if report.state() == State::Open { evidence.media_ids().to_vec() } else { Vec::new() };
         let evidence = self.evidence.append(report.ts_ms, name, evidence).await?;
@@ -226,8 +244,16 @@ impl<'a> Reports<'a> {
     }
 
     async fn view(&self, id: EntryId, row: Row) -> Result<ReportView, Refusal> {
-        let (evidence, state) = (self.evidence.get(&row.evidence).await?, row.report.state());
+        let (evidence, state) = (self.evidence_of(&row).await?, row.report.state());
         Ok(ReportView { report_id: id.to_string(), state, report: row.report, evidence })
+    }
+
+    /// Omits the evidence of a dismissed report even before a sweep has deleted it.
+    async fn evidence_of(&self, row: &Row) -> Result<Option<Evidence>, Refusal> {
+        if row.report.has(Action::Dismiss) {
+            return Ok(None);
+        }
+        self.evidence.get(&row.evidence).await
     }
 
     async fn row(&self, id: &EntryId) -> Result<Row, Refusal> {
@@ -241,6 +267,10 @@ impl<'a> Reports<'a> {
         };
         self.rows.update(id, change).await?.ok_or_else(no_report)
     }
+}
+
+fn next_page<T>(page: &[(EntryId, T)]) -> Option<EntryId> {
+    page.get(usize::from(PAGE_ENTRIES) - 1).map(|(id, _)| id.clone())
 }
 
 fn no_report() -> Refusal {

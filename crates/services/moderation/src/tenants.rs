@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::json;
+use service::evidence::{MODERATION as TABLE, RULES_KEY};
 use service::{ServiceContext, UrlSource, audit};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
@@ -19,8 +20,6 @@ use self::checks::Checks;
 use self::classifier::ClassifierClient;
 use crate::rules::{self, DatedRule, Rule, RuleSet};
 
-const TABLE: &str = "moderation";
-const RULES_KEY: &str = "rules";
 /// Maximum age of cached rules, measured from the start of their read.
 const RULES_TTL: Duration = Duration::from_secs(2);
 

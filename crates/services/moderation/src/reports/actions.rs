@@ -63,7 +63,7 @@ pub(crate) async fn resolve(
             ));
         }
         Action::DeleteMessage => {
-            let evidence: Option<Evidence> = reports.evidence.get(&row.evidence).await?;
+            let evidence = reports.evidence_of(&row).await?;
             let removal =
                 Box::pin(remove(context, moderator.clone(), &row.report, evidence.as_ref()));
             audit::perform(context, moderator, "report.delete_message", detail, removal).await?;
@@ -94,6 +94,9 @@ pub(crate) async fn resolve(
     let row = Box::pin(files::release(context, &moderator.tenant, (&id, &row), mark)).await?;
     // An erasure may have kept the report since it was read.
     erasure::release(context, &moderator.tenant, &id, &row).await?;
+    if action == Action::Dismiss {
+        reports.evidence.delete(&row.evidence).await?;
+    }
     reports.view(id, row).await
 }
 
@@ -107,7 +110,7 @@ pub(crate) async fn remove(
     // The id is random, so that no user can claim it first.
     let name = format!("removed-{:x}", rand::random::<u128>());
     let client_msg_id = ClientMsgId::new(name).expect("a short hex id is valid");
-    let text = evidence.map(Evidence::text).ok_or_else(|| conflict("the evidence was erased"));
+    let text = evidence.map(Evidence::text).ok_or_else(no_evidence);
     let reset =
         |field, text: &str| Command::from(MeshCommand::ResetText { field, text: text.into() });
     let author = Actor { tenant: by.tenant.clone(), user: report.sender.clone(), device: None };
@@ -142,8 +145,7 @@ async fn held_message(reports: &Reports<'_>, row: &Row) -> Result<Evidence, Refu
     if row.report.verdict != Some(Verdict::Hold) || row.report.has(Action::DeleteMessage) {
         return Err(conflict("the message is not held"));
     }
-    let evidence: Option<Evidence> = reports.evidence.get(&row.evidence).await?;
-    evidence.ok_or_else(|| conflict("the evidence was erased"))
+    reports.evidence_of(row).await?.ok_or_else(no_evidence)
 }
 
 /// Reposts a held message on behalf of its sender, because a deletion cannot be undone.
@@ -222,6 +224,10 @@ pub(crate) async fn erase_evidence(
         reports.evidence.delete(&row.evidence).await
     };
     audit::perform(context, by, "report.erase_evidence", row.report.detail(id), erase).await
+}
+
+fn no_evidence() -> Refusal {
+    conflict("the report was dismissed, or its evidence has expired or was erased")
 }
 
 fn conflict(message: &str) -> Refusal {

@@ -9,9 +9,8 @@ use wire::command::Refusal;
 use wire::{Subject, TenantId, UserId};
 
 use super::evidence::Evidence;
-use super::{Action, Reports, Row, State};
+use super::{Action, PAGE_ENTRIES, Reports, Row, State, next_page};
 
-const PAGE_ENTRIES: u16 = 200;
 /// Replaces the reason that an erased reporter wrote.
 const ERASED_REASON: &str = "erased";
 
@@ -112,10 +111,6 @@ async fn forget_in_evidence(
             return Ok(());
         }
     }
-}
-
-fn next_page<T>(page: &[(EntryId, T)]) -> Option<EntryId> {
-    page.get(usize::from(PAGE_ENTRIES) - 1).map(|(id, _)| id.clone())
 }
 
 impl Row {

@@ -16,7 +16,8 @@ const BYTES_MAX: usize = 128 * 1024;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Evidence {
-    /// The reported message. Absent if the evidence was erased.
+    /// The reported message. Absent once the report is dismissed, or its evidence has expired or
+    /// was erased.
     message: MessageCopy,
     /// The preceding messages, oldest first.
     context: Vec<MessageCopy>,
@@ -114,6 +115,20 @@ impl Evidence {
         &self.message.media_ids
     }
 
+    /// Returns the times of all copies, in ascending order.
+    pub(super) fn copied_ms(&self) -> Vec<u64> {
+        let mut times: Vec<_> =
+            self.context.iter().chain([&self.message]).map(|it| it.ts_ms).collect();
+        times.sort_unstable();
+        times
+    }
+
+    /// Removes the copies from before a time. Nothing remains without the reported message.
+    pub(super) fn since(mut self, cutoff_ms: u64) -> Option<Self> {
+        self.context.retain(|copy| copy.ts_ms >= cutoff_ms);
+        (self.message.ts_ms >= cutoff_ms).then_some(self)
+    }
+
     pub(super) fn without_note(self) -> Self {
         Self { note: None, ..self }
     }
@@ -160,5 +175,21 @@ impl MessageCopy {
             media_ids: draft.attachments.iter().map(|it| it.media_id.to_string()).collect(),
             attachments: draft.attachments.iter().map(AttachmentPayload::from_attachment).collect(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn each_preceding_message_expires_by_its_own_age() {
+        let copy = |ts_ms: u64| json!({"seq": ts_ms, "sender": "ann", "ts_ms": ts_ms, "body": ""});
+        let stored = json!({"message": copy(30), "context": [copy(10), copy(20)]});
+        let evidence: Evidence = serde_json::from_value(stored).unwrap();
+        let oldest = |cutoff_ms| evidence.clone().since(cutoff_ms).map(|it| it.copied_ms()[0]);
+        assert_eq!([10, 11, 21, 31].map(oldest), [Some(10), Some(20), Some(30), None]);
     }
 }

@@ -152,10 +152,12 @@ function Decision({
 }) {
   const [action, setAction] = useState<ResolveReport["action"]>();
   const outcome = report.verdict === "hold" && !report.field ? "release" : "delete_message";
+  const lacksEvidence = !report.message && (outcome === "release" || report.field);
   const available = (["dismiss", outcome, "suspend_user"] as const).filter((name) =>
     name === "dismiss"
       ? report.state === "open"
-      : !report.actions.some((done) => done.action === name),
+      : !report.actions.some((done) => done.action === name) &&
+        !(name === outcome && lacksEvidence),
   );
   return (
     <>
