@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use hearth_stories::stub::{Request, Stub};
 use serde_json::{Value, json};
@@ -36,8 +37,8 @@ impl Classifier {
         let request: Value = serde_json::from_slice(request.body()).unwrap();
         let body = super::text(&request["body"]);
         self.seen.lock().unwrap().push(body.clone());
-        if self.hangs.load(Ordering::SeqCst) {
-            std::future::pending::<()>().await;
+        while self.hangs.load(Ordering::SeqCst) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
         let (status, score) = match (body.contains("breaks"), body.contains("toxic")) {
             (true, _) => (500, 1.0),

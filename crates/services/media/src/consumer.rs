@@ -8,6 +8,7 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use futures_util::future::try_join_all;
+use service::evidence::wait_until_checked;
 use service::legal_holds::{self, wait_until_copied};
 use service::{Consumer, ConsumerContext, ConsumerError, Done};
 use wire::change::{Change, Event, Setting, UserEvent};
@@ -30,12 +31,17 @@ impl Consumer for References {
         NAME
     }
 
+    /// A file that waits for a moderation rule delays no other.
+    fn may_run_ahead(&self) -> bool {
+        true
+    }
+
     async fn on_frame(
         &mut self,
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        let mut copied_for = None;
+        let (mut copied_for, mut detached) = (None, Vec::new());
         for change in &frame.changes {
             let Some((ids, effect)) = effect(change) else { continue };
             let tenant = self.0.context.tenant_of(change).await?;
@@ -47,9 +53,22 @@ impl Consumer for References {
             for id in ids {
                 applying.extend(self.0.file(&tenant, id).map(|file| apply(file, &effect)));
             }
-            try_join_all(applying).await?;
+            detached.extend(try_join_all(applying).await?.into_iter().flatten());
         }
-        Ok(Done::Now)
+        if detached.is_empty() {
+            return Ok(Done::Now);
+        }
+        // The files are hidden already, but a rule may still keep them as evidence.
+        let (context, at) = (context.clone(), frame.at());
+        let review = move |(file, record): (File, Record)| {
+            let context = context.clone();
+            async move {
+                wait_until_checked(&file.shared.context, &context, &file.tenant, at).await?;
+                Ok::<_, ConsumerError>(removal::request_reviews(&file, &record).await?)
+            }
+        };
+        let reviews: Vec<_> = detached.into_iter().map(review).collect();
+        Ok(Done::When(Box::pin(async move { try_join_all(reviews).await.map(drop) })))
     }
 }
 
@@ -111,7 +130,9 @@ pub(crate) async fn detach(
     conversation: ConversationId,
     seq: u64,
 ) -> Result<(), Refusal> {
-    apply(file, &Effect::Remove { name: None, conversation, seqs: seq..seq + 1 }).await
+    let effect = Effect::Remove { name: None, conversation, seqs: seq..seq + 1 };
+    let Some((file, record)) = apply(file, &effect).await? else { return Ok(()) };
+    removal::request_reviews(&file, &record).await
 }
 
 /// Waits until the records reflect the log, and legal holds have copied the files that they need.
@@ -119,26 +140,28 @@ pub(crate) async fn wait_for_references(shared: &Shared, zone: ZoneId) -> Result
     shared.context.wait_for_consumers(zone, &[NAME, legal_holds::CONSUMER]).await
 }
 
-/// Updates the record and the index.
-async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
+/// Updates the record and the index. Returns the file if its last message is gone, so that it needs
+/// a review.
+async fn apply(file: File, effect: &Effect<'_>) -> Result<Option<(File, Record)>, Refusal> {
     let update = Box::pin(update(&file, effect));
-    match effect {
+    let record = match effect {
         Effect::Add { reference, .. } => {
             let entry = Entry::of_reference(&file, *reference).expect("the change is committed");
             entry.write().await?;
-            let references = update.await?.map(|record| record.references).unwrap_or_default();
-            if references.values().any(|it| it == reference) {
-                Ok(())
-            } else {
-                entry.delete().await
+            let record = update.await?;
+            if !record.iter().flat_map(|it| it.references.values()).any(|it| it == reference) {
+                entry.delete().await?;
             }
+            record
         }
         Effect::Remove { conversation, seqs, .. } => {
-            update.await?;
-            index::detach(&file, *conversation, seqs).await
+            let record = update.await?;
+            index::detach(&file, *conversation, seqs).await?;
+            record
         }
-        Effect::Profile(_) => update.await.map(drop),
-    }
+        Effect::Profile(_) => update.await?,
+    };
+    Ok(record.filter(|it| it.was_detached && !it.is_posted()).map(|record| (file, record)))
 }
 
 /// Applies the effect to the record, and returns the record if it exists.
@@ -160,9 +183,6 @@ async fn update(file: &File, effect: &Effect<'_>) -> Result<Option<Record>, Refu
         }
     };
     match file.update(change).await {
-        Ok(Some(record)) if record.was_detached && !record.is_posted() => {
-            removal::request_reviews(file, &record).await.map(|()| Some(record))
-        }
         Err(error) if error.code == ErrorCode::QuotaExceeded => {
             tracing::warn!(%error, media = %file.id, "no room for another media reference, skipping it");
             file.record().await
