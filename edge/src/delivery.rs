@@ -201,6 +201,22 @@ impl Interest {
         }
     }
 
+    /// Watches a conversation without a session, so that its retractions reach the events that wait
+    /// for a former member.
+    pub(crate) fn watch_retractions(
+        &mut self,
+        conversation: ConversationId,
+        encoder: &EventEncoder,
+    ) {
+        self.encoder.get_or_insert_with(|| encoder.clone());
+        if self.conversations.contains_key(&conversation) {
+            return;
+        }
+        self.conversations.entry(conversation).or_default();
+        self.mark_dirty(conversation);
+        self.note_if_idle(&conversation);
+    }
+
     /// Records that an attached session has ended.
     pub(crate) fn detach(&mut self, conversation: &ConversationId) {
         let Some(entry) = self.conversations.get_mut(conversation) else { return };

@@ -312,7 +312,13 @@ impl Runner {
                 PAGE_SIZE / queries,
             );
             let (generation, step, wants_ended) = (job.generation, job.step, job.wants_ended);
-            let recording = self.backfills.dispatcher.encoder.record(conversation);
+            let dispatcher = &self.backfills.dispatcher;
+            let recording = dispatcher.encoder.record(conversation);
+            if matches!(step, Step::Ended { .. }) {
+                dispatcher.route.interest(&conversation, |watches| {
+                    watches.watch_retractions(conversation, &dispatcher.encoder);
+                });
+            }
             let (backfills, session) = (self.backfills.clone(), self.session.clone());
             let notes = self.notes.clone();
             self.in_flight.push(Box::pin(async move {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use conversation::visibility::held::{Outline, retracted_by};
+use conversation::visibility::held::{Outline, retracted_by, without_hidden_pins};
 use conversation::visibility::{Sight, former};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -148,7 +148,7 @@ impl Held {
         Some(held)
     }
 
-    /// Links a frame to this source, unless it shows no content.
+    /// Links a frame to this source, unless it shows neither content nor a user.
     pub(super) fn attach(
         self: &Arc<Self>,
         frame: Encoded,
@@ -161,12 +161,9 @@ impl Held {
             | Sight::Redacted { .. }
             | Sight::Folded
             | Sight::Count
-            | Sight::Joined(_) => frame.with_source(self.clone(), sight),
-            Sight::Nothing
-            | Sight::Placeholder
-            | Sight::Deleted
-            | Sight::Left
-            | Sight::OwnRole(_) => frame,
+            | Sight::Joined(_)
+            | Sight::Left => frame.with_source(self.clone(), sight),
+            Sight::Nothing | Sight::Placeholder | Sight::Deleted | Sight::OwnRole(_) => frame,
         }
     }
 
@@ -205,6 +202,8 @@ impl Source for Held {
         let without_erased =
             current.outline.without_erased(|user| self.context.erased.contains(tenant, user));
         let shown = without_erased.as_ref().or(is_retracted.then_some(change))?;
+        let without_pins = without_hidden_pins(shown, sight);
+        let shown = without_pins.as_ref().unwrap_or(shown);
         if is_limited {
             let latest = Delivery { change: shown.clone().into(), view: view.clone(), trace: None };
             let limited = former::replacement(&latest, 0).unwrap_or(latest);

@@ -437,6 +437,24 @@ async fn a_sync_of_ended_memberships_reads_the_users_stream_once() {
     assert_eq!(reads, 2, "one search and one page");
 }
 
+/// Only a watch brings the deletions that must reach the events of a response that waits.
+#[tokio::test]
+async fn a_sync_of_an_ended_membership_watches_the_conversation_but_delivers_nothing_later() {
+    let harness = Harness::start().await;
+    let group = harness.group("ann", &["bob"]);
+    harness.send_message("ann", group, "in", "inside");
+    harness.change_members("ann", group, &[], &["bob"]);
+    let other = harness.group("ann", &["bob"]);
+    let mut bob = harness.session("bob").await;
+    let payload = json!({"after_ver": {group.to_string(): 1}, "ended": [group]});
+    bob.send(json!({"type": "sync", "payload": payload})).await;
+    assert_eq!(bob.next_of("message.new").await["payload"]["body"], "inside");
+    wait_until("the edge watches the group", || harness.owner.homes().watchers(group) == 1).await;
+    harness.send_message("ann", group, "out", "outside");
+    harness.send_message("ann", other, "other", "other");
+    assert_eq!(bob.next_of("message.new").await["payload"]["body"], "other");
+}
+
 #[tokio::test]
 async fn only_a_removed_reader_of_a_replay_queries_its_membership() {
     replay_a_new_name_and_a_removal(1).await;

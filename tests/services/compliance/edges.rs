@@ -68,6 +68,39 @@ impl Scene {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn events_that_wait_for_a_client_lose_the_id_of_an_erased_user() {
+    let mesh = Mesh::for_load("one-region");
+    let [eve, bob] = ["zq-eve", "bob"].map(|name| User::with_roles(&mesh, "demo", name, &[]));
+    let admin = User::with_roles(&mesh, "demo", "ada", &["tenant_admin"]);
+    let group = eve.group(&["bob"]).await;
+    for body in ["one", "two"] {
+        bob.send(&group, body).await;
+    }
+    let mut live = bob.connect().await;
+    let bearer = format!("Bearer {}", bob.token);
+    let headers = [("authorization", bearer.as_str())];
+    let mut held = Socket::open_with_query(&bob.edge, "?resume=1", &headers).await.unwrap();
+    held.next_of("hello").await;
+    let conversation = format!("/v1/conversations/{group}");
+    eve.request_ok("PUT", &format!("{conversation}/pins/1"), Value::Null).await;
+    eve.request_ok("DELETE", &format!("{conversation}/messages/2"), Value::Null).await;
+    eve.request_ok("POST", &format!("/v1/groups/{group}/members"), json!({"remove": ["bob"]}))
+        .await;
+    live.next_of("conversation.left").await;
+    admin.start_job("erasure", json!({"user_id": "zq-eve"})).await;
+    eventually("the edge to learn of the erasure", || async {
+        (eve.code("GET", "/v1/limits", Value::Null).await == "erased").then_some(())
+    })
+    .await;
+
+    held.send(json!({"type": "sync", "payload": {"after": {}}})).await.unwrap();
+    for kind in ["conversation.updated", "message.deleted", "conversation.left"] {
+        let event = held.next_of(kind).await.to_string();
+        assert!(event.contains("erased:") && !event.contains("zq-eve"), "{event}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_edge_and_transport_rejects_an_erased_user() {
     let mut mesh = Mesh::in_world(&small_world());
     let scene = Scene::new(&mesh).await;

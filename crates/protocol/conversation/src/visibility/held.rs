@@ -7,8 +7,8 @@ use wire::change::{Change, Event, Message, Revised, Setting, UserEvent};
 use wire::command::{Delivery, View};
 use wire::{Epoch, UserId};
 
-use super::{Viewer, erased_in, replacement, target_seq};
-use crate::redact::anonymize::remove_user;
+use super::{Sight, Viewer, erased_in, redacted, replacement, target_seq};
+use crate::redact::anonymize::{remove_user, users_of_message};
 use crate::redact::{envelope, tombstone};
 
 /// The [subject](Outline::subject) of events that show a name, a topic, an avatar or a profile.
@@ -52,18 +52,29 @@ pub fn retracted_by(event: &Event) -> Option<RangeInclusive<u64>> {
     }
 }
 
+/// Returns a change without the pins that a sight hides, or `None` if it hides none.
+#[must_use]
+pub fn without_hidden_pins(change: &Change, sight: Sight) -> Option<Change> {
+    let Sight::Redacted { hidden_pins: count @ 1.. } = sight else { return None };
+    let mut pins = if let Event::Pinned(pinned) = &change.event {
+        pinned.pins.clone()
+    } else if let Event::Revised(revised) = &change.event {
+        revised.pins.clone()?
+    } else {
+        return None;
+    };
+    pins.sort_unstable();
+    let first_seq = pins.get(usize::from(count)).copied().unwrap_or(u64::MAX);
+    Some(Change { event: redacted(&Viewer { first_seq, ..Viewer::default() }, change), ..*change })
+}
+
 impl Outline {
     /// Returns `None` if the event has no content that could be retracted.
     #[must_use]
     pub fn of(Delivery { change, view, .. }: &Delivery) -> Option<Self> {
         let event = match &change.event {
             Event::Message(message) | Event::Revised(Revised { message, .. })
-                if message.is_deleted() =>
-            {
-                return None;
-            }
-            Event::Message(message) | Event::Revised(Revised { message, .. })
-                if !message.draft.mentions.is_empty() =>
+                if message.is_deleted() || !message.draft.mentions.is_empty() =>
             {
                 change.event.clone()
             }
@@ -74,11 +85,11 @@ impl Outline {
             Event::Created(_)
             | Event::MembersChanged(_)
             | Event::Reacted(_)
+            | Event::Pinned(_)
             | Event::SettingsChanged(_)
             | Event::User(UserEvent::ProfileChanged(_)) => change.event.clone(),
             Event::MovedOut(_)
             | Event::MovedIn(_)
-            | Event::Pinned(_)
             | Event::InvitesChanged(_)
             | Event::Followed(_)
             | Event::Blocked(_)
@@ -111,6 +122,12 @@ impl Outline {
             with_role.chain(&changed.removed).chain([&changed.by]).collect()
         } else if let Event::SettingsChanged(changed) = event {
             vec![&changed.by]
+        } else if let Event::Pinned(pinned) = event {
+            vec![&pinned.by, &pinned.author]
+        } else if let Event::Revised(revised) = event
+            && revised.message.is_deleted()
+        {
+            users_of_message(&revised.message).collect()
         } else {
             let erased = &erased_in(&self.change, is_erased);
             return replacement(&Viewer { erased, ..Viewer::default() }, &self.change);

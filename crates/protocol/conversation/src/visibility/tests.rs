@@ -173,6 +173,27 @@ fn a_waiting_event_loses_the_id_of_an_erased_user_and_keeps_its_text() {
 }
 
 #[test]
+fn a_waiting_pin_or_deletion_loses_the_id_of_an_erased_user() {
+    let mut deletion = revised(3, None);
+    let Event::Revised(edit) = &mut deletion.event else { unreachable!() };
+    let message = &mut edit.message;
+    *message = redact::tombstone(message, 1);
+    message.revision.as_mut().unwrap().by = user("ann");
+    let deleted = change(Event::Message(message.clone()));
+    for change in [pinned(3, vec![3]), deletion, deleted] {
+        let shown = outline(change).without_erased(|id| *id == user("ann")).unwrap();
+        assert!(!crate::named_users(&shown.event).contains(&user("ann")), "{shown:?}");
+    }
+}
+
+#[test]
+fn a_pin_that_is_encoded_again_still_hides_the_pins_of_hidden_history() {
+    let change = pinned(5, vec![5, 2, 4, 1]);
+    let seen = sight(&Viewer { first_seq: 3, ..Viewer::default() }, &change);
+    assert_eq!(held::without_hidden_pins(&change, seen), Some(pinned(5, vec![5, 4])));
+}
+
+#[test]
 fn an_expired_message_leaves_only_its_seq_and_its_amendments_only_their_ver() {
     assert_eq!(expired_placeholder(&sent(3), 4), Some(change(Event::expired_message(3))));
     assert_eq!(expired_placeholder(&revised(3, None), 4), Some(change(Event::hidden())));
