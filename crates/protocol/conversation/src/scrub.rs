@@ -256,7 +256,9 @@ impl Scrub {
             .entries
             .iter()
             .filter_map(|entry| self.reacted_seq(entry).or_else(|| self.recounted_seq(entry)));
-        let roots = self.reachable_rows(page).filter_map(|row| self.thread_to_check(row));
+        let roots = self
+            .reachable_rows(page)
+            .filter_map(|row| self.thread_to_check(row).or_else(|| self.root_to_check(row)));
         let seqs: std::collections::BTreeSet<u64> = seqs.chain(roots).collect();
         seqs.into_iter().map(|seq| RequiredMessage { seq, user: self.user().cloned() }).collect()
     }

@@ -1,6 +1,7 @@
 //! Scrubbing rules for each kind of row. [`queries`](super::queries) selects the rows.
 
 use wire::UserId;
+use wire::change::Message;
 use wire::command::ScrubTarget;
 
 use super::{Plan, Scrub};
@@ -32,6 +33,14 @@ impl Scrub {
         let FollowerRow { root, seq, .. } = row.read::<FollowerRow>()?;
         let first_seq = self.cursor.first_seq;
         (root < first_seq && seq <= first_seq).then_some(root)
+    }
+
+    /// If this row is a follower whom only the root has mentioned, and the root may have been
+    /// deleted, returns the root.
+    pub(super) fn root_to_check(&self, row: &StampedRow) -> Option<u64> {
+        let FollowerRow { root, seq, is_participant, .. } = row.read::<FollowerRow>()?;
+        let (first, last) = self.cursor.touched?;
+        (seq == root && !is_participant && (first..=last).contains(&root)).then_some(root)
     }
 }
 
@@ -222,9 +231,17 @@ impl Plan<'_> {
         };
         let root = self.scrub.thread_to_check(row).and_then(|seq| self.page.annotated.get(&seq));
         let has_expired = root.is_some_and(|root| root.last_reply_seq < self.cursor.first_seq);
+        // A reply has made the mentioned users follow the thread, which outlives its root.
+        let mentioning = self.scrub.root_to_check(row).and_then(|it| self.page.annotated.get(&it));
+        let is_withdrawn = mentioning.is_some_and(|root| {
+            let message = root.change.as_ref().and_then(|sent| sent.event.message());
+            root.last_reply_seq == 0 && message.is_some_and(Message::is_deleted)
+        });
         let has_ended = match self.scrub.user() {
             Some(erased) => user == *erased,
-            None => has_expired || !(user.is_everyone() || self.state.has_member(&user)),
+            None => {
+                has_expired || is_withdrawn || !(user.is_everyone() || self.state.has_member(&user))
+            }
         };
         if has_ended {
             self.remove(row.id.clone());

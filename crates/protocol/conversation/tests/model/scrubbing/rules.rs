@@ -101,6 +101,22 @@ fn the_changes_that_pin_or_follow_a_message_expire_with_it() {
 }
 
 #[test]
+fn a_deleted_root_leaves_no_row_of_a_user_whom_it_only_mentioned() {
+    let mut shard = group();
+    let [unanswered, answered, followed, kept] =
+        [(); 4].map(|()| send(&mut shard, "ann", None, &["eve"]));
+    send(&mut shard, "ann", Some(answered), &[]);
+    shard.run("eve", UserCommand::Follow { root: followed });
+    let last = send(&mut shard, "ann", None, &[]);
+    for seq in [unanswered, answered, followed, last] {
+        shard.run("ann", amend(&format!("d{seq}"), seq, Amendment::Delete));
+    }
+    shard.scrub(&SUPERSEDED);
+    let rows = shard.rows.all::<FollowerRow>().into_iter().filter(|row| row.user == user("eve"));
+    assert_eq!(Vec::from_iter(rows.map(|row| row.root)), [answered, followed, kept]);
+}
+
+#[test]
 fn a_thread_stays_until_its_last_reply_has_expired() {
     let mut shard = group();
     for (by, thread) in [("eve", None), ("ann", Some(1)), ("ann", Some(1))] {
