@@ -32,7 +32,7 @@ impl Model {
         let bell = &mut self.bell;
         let is_quiet = message.ts_ms < muted_until_ms.max(bell.quiet_until_ms);
         if is_addressed
-            && !self.blocked.contains(&message.sender)
+            && !super::blocks::covers(&self.blocked, &message.sender)
             && !is_quiet
             && !bell.is_off
             && !bell.is_dnd

@@ -1,6 +1,8 @@
 //! Folds the messages that blocked users send to groups and channels.
 
-use wire::ConversationId;
+use std::collections::BTreeSet;
+
+use wire::{ConversationId, UserId};
 
 use super::{DisplayedMessage, Model};
 
@@ -17,7 +19,7 @@ impl DisplayedMessage {
 impl Model {
     /// Returns whether what `user` writes in this conversation is folded.
     pub(super) fn folds(&self, id: ConversationId, user: &str) -> bool {
-        id.kind.has_roles() && self.blocked.contains(user)
+        id.kind.has_roles() && covers(&self.blocked, user)
     }
 
     /// Records a block or unblock, and folds or unfolds the user's loaded messages.
@@ -29,8 +31,15 @@ impl Model {
         }
         let groups = self.rooms.iter_mut().filter(|room| room.id.kind.has_roles());
         let messages = groups.flat_map(|room| room.messages.values_mut());
-        for shown in messages.filter(|shown| shown.sender_id == user) {
-            shown.is_folded = is_blocked;
+        for shown in messages {
+            shown.is_folded = covers(&self.blocked, &shown.sender_id);
         }
     }
+}
+
+/// Returns whether a sender is blocked, or is a webhook of a blocked user.
+pub(super) fn covers(blocked: &BTreeSet<String>, sender: &str) -> bool {
+    let hook = UserId::new(sender).ok().filter(UserId::is_hook);
+    let mut creators = blocked.iter().filter_map(|user| UserId::new(user).ok());
+    blocked.contains(sender) || hook.is_some_and(|hook| creators.any(|it| hook.acts_for_any(&[it])))
 }

@@ -111,7 +111,7 @@ impl Model {
 
 /// Returns whether the messages of `sender` count as unread.
 fn counts(me: &UserId, blocked: &BTreeSet<String>, sender: &str) -> bool {
-    sender != me.as_str() && !blocked.contains(sender)
+    sender != me.as_str() && !super::blocks::covers(blocked, sender)
 }
 
 impl ReadState {

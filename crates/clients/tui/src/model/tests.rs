@@ -265,3 +265,19 @@ fn a_blocked_sender_is_recognised_by_id_and_not_by_display_name() {
     model.on_delete(id(2), &serde_json::from_value(deletion).unwrap());
     assert_eq!(model.rooms[1].unread, 1);
 }
+
+#[test]
+fn a_block_covers_the_users_webhooks() {
+    let mut model = model();
+    let group = ConversationId { kind: wire::ConversationKind::Group, ..id(1) };
+    let n = model.ensure_room(group, group.kind, None);
+    let hook = |by: &str| format!("hook:{}", UserId::new(by).unwrap().hook_id("0123456789abcdef"));
+    model.add_message(group, &message(1, &hook("bob"), "a", "before"), true);
+    model.set_blocked("bob", true);
+    let unread = model.rooms[n].unread;
+    model.add_message(group, &message(2, &hook("bob"), "b", "after"), true);
+    assert_eq!(model.rooms[n].unread, unread);
+    model.add_message(group, &message(3, &hook("cid"), "c", "other"), true);
+    let texts = Vec::from_iter(model.rooms[n].messages.values().map(DisplayedMessage::text));
+    assert_eq!(texts, [blocks::FOLDED, blocks::FOLDED, "other"]);
+}

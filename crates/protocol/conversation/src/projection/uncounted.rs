@@ -16,6 +16,10 @@ impl RowBuilder {
         if message.is_deleted() || message.withheld_from.is_some() {
             self.put(&LastDeletedRow { conversation, seq }, stamp_of_receipt(seq));
         }
+        if user.is_hook() {
+            let user = LastReplyRow::any_hook();
+            self.put(&LastReplyRow { conversation, user, seq }, stamp_of_receipt(seq));
+        }
         if message.draft.thread.is_some() || message.recovered {
             self.put(&LastReplyRow { conversation, user, seq }, stamp_of_receipt(seq));
         } else {
@@ -65,6 +69,15 @@ pub struct LastReplyRow {
     pub conversation: ConversationId,
     pub user: UserId,
     pub seq: u64,
+}
+
+impl LastReplyRow {
+    /// Returns the user whose row has the last post of any webhook. The id of a webhook cannot be
+    /// derived from that of its creator, whom a reader may have blocked.
+    #[must_use]
+    pub fn any_hook() -> UserId {
+        UserId::new(UserId::HOOK_PREFIX).expect("the prefix is a valid user id")
+    }
 }
 
 impl WholeRow for LastReplyRow {

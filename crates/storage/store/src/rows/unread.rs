@@ -133,7 +133,7 @@ async fn find_uncounted(
     Ok((uncounted, skipped))
 }
 
-/// Returns a seq after which no message is from a blocked user.
+/// Returns a seq after which no message is from a blocked user or one of their webhooks.
 async fn last_blocked_seq(
     rows: &impl Rows,
     viewer: &Viewer<'_>,
@@ -153,7 +153,7 @@ async fn last_blocked_seq(
         return Ok(head_seq);
     }
     // Every message writes one of these two rows of its sender.
-    let mut keys = Vec::new();
+    let mut keys = vec![(Kind::LastReply, ClusteringKey::of_member(id, &LastReplyRow::any_hook()))];
     for user in viewer.blocked {
         let key = ClusteringKey::of_member(id, user);
         keys.extend([(Kind::ReadCursor, key.clone()), (Kind::LastReply, key)]);

@@ -11,7 +11,7 @@ use hearth_store::conformance::{self, REGIONS};
 use hearth_store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use proptest::prelude::*;
 use proptest::sample::Index;
-use wire::command::{Actor, Amendment, Command, Draft, UserCommand};
+use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, UserCommand};
 use wire::limits::MENTIONS_COUNTED;
 use wire::receipt::Receipt;
 use wire::{
@@ -98,8 +98,11 @@ impl History {
     }
 
     async fn run(&mut self, by: usize, command: UserCommand) {
-        let actor = Actor { tenant: TenantId::new("demo").unwrap(), user: user(by), device: None };
-        let command = Command::from(command);
+        self.run_as(user(by), command.into()).await;
+    }
+
+    async fn run_as(&mut self, user: UserId, command: Command) {
+        let actor = Actor { tenant: TenantId::new("demo").unwrap(), user, device: None };
         if let Some(required) = self.state.needs_message(&actor, &command) {
             let loaded = self.store.message(self.state.id(), &required).await.unwrap();
             self.state.load_message(self.state.messages_generation(), &required, loaded);
@@ -254,6 +257,17 @@ async fn counts_are_exact_behind_many_or_long_messages_of_a_blocked_user() {
     let send = |by, count| Step::Send { by, mentions: 0, thread: None, count };
     check(vec![send(2, 3), send(1, 300), send(2, 150)], "x".repeat(16_000)).await;
     check(vec![send(2, 3), send(1, 2_200)], "hi".into()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_posts_of_a_blocked_users_webhook_do_not_count_behind_many_messages() {
+    let mut history = start(ID, "hi".into()).await;
+    let hook = UserId::new(format!("hook:{}", user(1).hook_id("0123456789abcdef"))).unwrap();
+    history.run_as(hook, MeshCommand::Post(history.draft(0)).into()).await;
+    history.messages.push(Sent { by: 1, mentions: 0, thread: None, is_deleted: false });
+    history.step(Step::Send { by: 2, mentions: 0, thread: None, count: 150 }).await;
+    history.check_inbox(0, Some(1)).await;
+    history.check_inbox(0, None).await;
 }
 
 #[tokio::test(start_paused = true)]
