@@ -153,6 +153,7 @@ async fn read_state_is_correct_for_every_client() {
         threads::participants_follow_and_an_unfollow_lasts_until_a_mention,
         threads::the_state_reports_who_follows_before_the_first_reply,
         threads::a_mention_in_a_thread_counts_until_the_thread_is_read,
+        threads::a_mention_during_a_block_is_listed_once_it_counts,
         threads::the_lists_reflect_edits_deletions_blocks_and_departures,
         threads::a_channel_has_followed_threads_and_mentions,
         threads::the_default_level_applies_until_a_conversation_has_its_own,

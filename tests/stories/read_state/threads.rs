@@ -169,6 +169,19 @@ pub(super) async fn the_lists_reflect_edits_deletions_blocks_and_departures(mesh
     bob.expect_threads(&[[1, 8, 2, 1]]).await;
 }
 
+pub(super) async fn a_mention_during_a_block_is_listed_once_it_counts(mesh: &Mesh) {
+    let [ann, bob, eve] = members(mesh, ["ann-t9", "bob-t9", "eve-t9"]).await;
+    bob.ok("PUT", "/v1/blocks/eve-t9", Value::Null).await;
+    eve.say(json!({"mentions": ["bob-t9"]})).await;
+    eve.say(json!({"thread": 1, "mentions": ["bob-t9"]})).await;
+    ann.say(json!({"mentions": ["bob-t9"]})).await;
+    bob.expect_mentions(&[3]).await;
+    bob.ok("DELETE", "/v1/blocks/eve-t9", Value::Null).await;
+    bob.expect_mentions(&[3, 2, 1]).await;
+    assert_eq!(bob.get("/v1/unread").await["mentions"], 3);
+    bob.expect_threads(&[]).await;
+}
+
 pub(super) async fn a_channel_has_followed_threads_and_mentions(mesh: &Mesh) {
     let [mut ann, mut bob] = members(mesh, ["ann-t4", "bob-t4"]).await;
     let channel = json!({"name": "news", "kind": "channel", "members": ["bob-t4"]});

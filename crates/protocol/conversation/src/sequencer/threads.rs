@@ -1,8 +1,8 @@
 //! Commands about followed threads and mentions. The rules are in [`crate::inbox::threads`].
 
-use wire::ErrorCode;
 use wire::change::{Event, Followed, UserEvent};
 use wire::command::{Actor, MessageNote, MessagePosition, Refusal, ThreadChange};
+use wire::{ErrorCode, UserId};
 
 use super::person::stream_created;
 use super::{Conversation, Decision, Outcome};
@@ -54,17 +54,22 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         self.check_own_stream(actor)?;
         let message = note.message;
-        if self.person.blocks(&note.sender)
-            || !self.inbox.is_current(message.conversation, message.at)
-        {
+        if !self.inbox.is_current(message.conversation, message.at) {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        note.added_by.take_if(|user| self.person.blocks(user));
+        let is_blocked = |user: &UserId| {
+            self.person.blocks(user)
+                || (user.is_hook() && user.acts_for_any(&self.person.blocked()))
+        };
+        note.added_by.take_if(|user| is_blocked(user));
         let mut events = Vec::new();
+        // Readers hide a mention for as long as its sender is blocked, as the unread counts do.
         if note.is_mention {
             events.extend(self.inbox.new_mention(message).map(UserEvent::Mentioned));
         }
-        events.extend(self.inbox.note_reply(&actor.user, &note).map(UserEvent::ThreadChanged));
+        if !is_blocked(&note.sender) {
+            events.extend(self.inbox.note_reply(&actor.user, &note).map(UserEvent::ThreadChanged));
+        }
         Ok(self.commit_all_own(context, actor, events))
     }
 
