@@ -18,9 +18,11 @@ mod requests;
 mod signals;
 
 use std::collections::HashMap;
+use std::mem;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use conversation::rights::archive;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use shard_client::OwnerView;
 use telemetry::queue;
@@ -212,6 +214,15 @@ impl<F: Feed> Route<F> {
         reply: Reply,
     ) {
         let reply = self.reject_if_forbidden(&conversation, &mut request, reply);
+        self.enqueue(conversation, request, reply);
+    }
+
+    fn enqueue(
+        self: &Arc<Self>,
+        conversation: ConversationId,
+        mut request: OwnerRequest,
+        reply: Reply,
+    ) {
         let reply = self.trace(&conversation, &mut request, reply);
         self.locate(conversation, &request);
         let started = Instant::now();
@@ -238,7 +249,7 @@ impl<F: Feed> Route<F> {
     /// membership check, so that outsiders get their usual error. MLS commands pass, because a device
     /// must remain removable.
     fn reject_if_forbidden(
-        &self,
+        self: &Arc<Self>,
         conversation: &ConversationId,
         request: &mut OwnerRequest,
         reply: Reply,
@@ -256,6 +267,19 @@ impl<F: Feed> Route<F> {
             self.env.check_users_may(actor, command)
         };
         let Err(refusal) = allowed else { return reply };
+        if !is_read_only && archive::may_be_exempt(conversation, command) {
+            // Only the owner knows whether the group is an archive.
+            let details =
+                OwnerRequest::Query(Some(actor.clone()), Query::Details { members_after: None });
+            let (route, id, deletion) =
+                (self.clone(), *conversation, mem::replace(request, details));
+            return Box::new(move |details| match details {
+                Ok(Answer::View { view, .. }) if archive::is_view_of_archive(&view) => {
+                    route.enqueue(id, deletion, reply);
+                }
+                details => reply(Err(details.err().unwrap_or(refusal))),
+            });
+        }
         let creates =
             matches!(command, UserCommand::CreateGroup { .. } | UserCommand::OpenDirect { .. });
         *request = OwnerRequest::Query(Some(actor.clone()), Query::membership_check());

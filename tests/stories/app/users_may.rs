@@ -81,11 +81,11 @@ async fn an_archive_needs_no_create_group_and_cannot_become_a_group() {
         let path = format!("/v1/groups/{id}{path}");
         assert_eq!(ann.code(method, &path, body).await, "forbidden", "{path}");
     }
-    Box::pin(a_backup_needs_no_create_group(&mesh)).await;
+    Box::pin(a_backup_needs_neither_create_group_nor_delete(&mesh)).await;
     Box::pin(a_group_cannot_become_an_archive(&mesh)).await;
 }
 
-async fn a_backup_needs_no_create_group(mesh: &Mesh) {
+async fn a_backup_needs_neither_create_group_nor_delete(mesh: &Mesh) {
     let edges = vec![mesh.edge(&mesh.regions()[0])];
     let new_device = || Offline::with_token(edges.clone(), "dan", token("demo", "dan"));
     let phone = new_device().connect().await;
@@ -93,11 +93,21 @@ async fn a_backup_needs_no_create_group(mesh: &Mesh) {
     let id = app(mesh).create_group(group).await.parse().unwrap();
     phone.send(id, "old").await;
     let code = phone.device().back_up().await.unwrap();
+    phone.send(id, "new").await;
+    phone.device().sync_backup().await.unwrap();
     phone.close().await;
 
+    let dan = user(mesh, "dan");
+    let inbox = dan.list("/v1/inbox", "conversations").await;
+    let archive = inbox.iter().find(|it| it["name"] == "hearth:archive").unwrap();
+    let archive = archive["conversation_id"].as_str().unwrap();
+    assert_eq!(dan.message(archive, 1).await["deleted"], true, "the replaced part");
+    let ordinary = format!("/v1/conversations/{id}/messages/1");
+    assert_eq!(dan.code("DELETE", &ordinary, Null).await, "forbidden");
+
     let laptop = new_device().connect().await;
-    assert_eq!(laptop.device().restore(&code).await.unwrap(), 1);
-    assert_eq!(laptop.read(id).await, ["old"]);
+    assert_eq!(laptop.device().restore(&code).await.unwrap(), 2);
+    assert_eq!(laptop.read(id).await, ["old", "new"]);
 }
 
 async fn a_group_cannot_become_an_archive(mesh: &Mesh) {

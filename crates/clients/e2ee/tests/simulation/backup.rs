@@ -1,6 +1,6 @@
 //! The continuous backup, and the trust that must not depend on it.
 
-use hearth_e2ee::{ARCHIVE_NAME, Status, Trust, Wait};
+use hearth_e2ee::{ARCHIVE_NAME, Outgoing, Status, Trust, Wait};
 
 use crate::client::{Client, edit, text};
 use crate::machine::{Fault, Machine, Operation};
@@ -71,6 +71,21 @@ fn a_recovery_code_restores_later_messages_edits_and_verifications() {
     assert_eq!(outcome, Ok(2));
     assert_eq!(laptop.read(&id), ["first", "", "three"]);
     assert_eq!(laptop.participant(&id, "bob").trust, Trust::Verified);
+}
+
+#[test]
+fn the_text_before_an_edit_leaves_a_part_that_is_too_large_to_be_merged() {
+    let (world, id, [mut ann]) = World::with(Group, ["ann"]);
+    let message = Outgoing { client_msg_id: "m".into(), ..text("regretted") };
+    assert_eq!(ann.try_send(&id, message), Ok(None));
+    (0..100).for_each(|n| ann.send(&id, &n.to_string()));
+    let code = ann.core.back_up(None).done();
+    assert!(world.server().live_files().any(|file| file.contains("regretted")));
+    world.pass(HOUR_MS);
+    ann.core.post(&id, edit(1, "first")).done();
+    ann.idle();
+    assert!(world.server().live_files().all(|file| !file.contains("regretted")));
+    assert_eq!(restored(&world, "laptop", &code).1, Ok(101));
 }
 
 #[test]

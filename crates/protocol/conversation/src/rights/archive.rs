@@ -1,10 +1,10 @@
 //! The private group in which a user's devices keep backups of their encrypted history.
 //!
-//! Creating it does not need `create_group`, so it must never become an ordinary group. Clients
-//! hide it, so an ordinary group must never become an archive either.
+//! Creating it does not need `create_group`, nor deleting from it `delete`, so it must never become
+//! an ordinary group. Clients hide it, so an ordinary group must never become an archive either.
 
 use wire::change::Setting;
-use wire::command::{Actor, Amendment, Refusal, UserCommand};
+use wire::command::{Actor, Amendment, Refusal, UserCommand, View};
 use wire::message::Message;
 use wire::person::without_padding;
 use wire::{ConversationId, ErrorCode};
@@ -18,6 +18,20 @@ const PART_ID_PREFIX: &str = "hearth-backup-";
 #[must_use]
 pub fn is_archive(name: &str, other_members: usize, settings: &[Setting]) -> bool {
     name == NAME && other_members == 0 && settings.is_empty()
+}
+
+/// Returns whether an existing conversation is an archive.
+#[must_use]
+pub fn is_view_of_archive(view: &View) -> bool {
+    view.conversation.is_encrypted() && view.member_count == 1 && view.name.as_deref() == Some(NAME)
+}
+
+/// Returns whether a command is exempt from `users_may` if its conversation is an archive. Replaced
+/// parts would otherwise fill the user's quota.
+#[must_use]
+pub fn may_be_exempt(group: &ConversationId, command: &UserCommand) -> bool {
+    group.is_encrypted()
+        && matches!(command, UserCommand::Amend { amendment: Amendment::Delete, .. })
 }
 
 /// Returns whether a message carries a part of a backup, and its own sender has deleted it.

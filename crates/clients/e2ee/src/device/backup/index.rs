@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::archive::{Archive, Manifest, Place};
 use crate::bytes::Bytes;
 use crate::contacts;
-use crate::messages::{SEQS_PER_SEGMENT, Stored, segment_key};
+use crate::messages::{SEQS_PER_SEGMENT, Segment, Stored, segment_key};
 
 /// This many contacts are about as large as a segment of messages.
 const CONTACTS_PER_SEGMENT: usize = 64;
@@ -90,6 +90,12 @@ impl Summary {
 
     pub(super) fn lacks_message_of(&self, other: &Self) -> bool {
         other.seqs & !self.seqs != 0
+    }
+
+    /// Returns whether this version has a text that one of the messages has lost through an edit.
+    pub(super) fn has_former_text_of(&self, messages: &Segment) -> bool {
+        let has = |seq: u64| self.seqs & (1 << (seq % SEQS_PER_SEGMENT)) != 0;
+        messages.iter().any(|(seq, message)| has(*seq) && message.edited_ms > self.latest_ms)
     }
 
     pub(super) fn is_behind(&self, other: &Self) -> bool {

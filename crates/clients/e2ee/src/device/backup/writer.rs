@@ -1,7 +1,8 @@
 //! Uploads the segments that the backup lacks.
 //!
 //! As in a log-structured merge tree, a new part absorbs the newest ones that are not much larger,
-//! so the number of small parts stays logarithmic. A part with a deleted message is rewritten.
+//! so the number of small parts stays logarithmic. A part with a deleted or edited message is
+//! rewritten.
 //! Devices need no lock: a part counts only if it gets the `seq` for which it was written.
 
 use std::collections::BTreeSet;
@@ -15,7 +16,7 @@ use crate::contacts::{self, Bucket, Contacts};
 use crate::content::{Attachment, Outgoing};
 use crate::context::{jitter, parse_response};
 use crate::host::{Error, Pending, Request};
-use crate::messages::{parse_segment_key, segment_key, segment_keys};
+use crate::messages::{Segment, parse_segment_key, segment_key, segment_keys};
 use crate::replica::Purpose;
 
 /// A part of this many segments, which is about 2,000 messages, is full.
@@ -97,18 +98,21 @@ impl Backup<'_> {
                 plan.is_partial = true;
                 break;
             }
-            let own = self.summary(key).await?;
+            let messages = self.messages(key).await?;
+            let own = Summary::of(key.clone(), &Vec::from_iter(&messages));
             let backed_up = index.parts.iter().rev().find_map(|part| part.find(key));
             if backed_up.unwrap_or(&Summary::default()).is_behind(&own) {
                 plan.segments.insert(key.clone());
             }
             kept.retain(|part| {
-                let has_deleted = index.changed.contains(key)
-                    && part.find(key).is_some_and(|it| own.lacks_message_of(it));
-                if has_deleted {
+                let is_outdated = index.changed.contains(key)
+                    && part.find(key).is_some_and(|it| {
+                        own.lacks_message_of(it) || it.has_former_text_of(&messages)
+                    });
+                if is_outdated {
                     plan.segments.extend(part.keys());
                 }
-                !has_deleted
+                !is_outdated
             });
             plan.examined.push(key.clone());
         }
@@ -133,10 +137,9 @@ impl Backup<'_> {
         Ok(Some(plan))
     }
 
-    async fn summary(&self, key: &str) -> Result<Summary, Error> {
-        let Some((id, number)) = parse_segment_key(key) else { return Ok(Summary::default()) };
-        let messages = self.device.shown_messages(id, number).await?;
-        Ok(Summary::of(key.to_owned(), &Vec::from_iter(&messages)))
+    async fn messages(&self, key: &str) -> Result<Segment, Error> {
+        let Some((id, number)) = parse_segment_key(key) else { return Ok(Segment::new()) };
+        self.device.shown_messages(id, number).await
     }
 
     /// Uploads a part. Returns false if the backup must be read again first.
@@ -219,7 +222,7 @@ impl Backup<'_> {
                 );
                 let request =
                     Request { method: "DELETE", path, body: None, fails_if_limited: false };
-                // Another device may have been faster, or the tenant may forbid deletions.
+                // Another device may have been faster.
                 match self.device.context.host.request(request).await {
                     Err(error) if error.is_transient => return Err(error),
                     Ok(_) | Err(_) => {}
