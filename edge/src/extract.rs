@@ -8,6 +8,7 @@ use std::error::Error as _;
 use std::sync::Arc;
 
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
+use config::text::BOM;
 use futures_util::StreamExt;
 use http::request::Parts;
 use http::{Extensions, HeaderValue, Uri};
@@ -312,6 +313,10 @@ async fn read_up_to(
     }
     if let Some(claims) = extensions.get::<auth::Claims>() {
         reauthenticate(shared, claims, &extensions).await?;
+    }
+    // JSON parsers reject a byte order mark, which a body from a file may have.
+    if body.starts_with(BOM.as_bytes()) {
+        body.drain(..BOM.len());
     }
     Ok((body, len > max))
 }

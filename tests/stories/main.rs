@@ -65,6 +65,7 @@ mod team;
 mod tls;
 mod tokens;
 mod traces;
+mod typed_input;
 mod user;
 
 use hearth_stories::http;

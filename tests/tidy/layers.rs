@@ -42,7 +42,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("cold-history", &["conversation", "limits", "store", "tasks", "wire"]),
     ("consumer", &["telemetry", "conversation", "shard-client", "store", "tasks", "wire"]),
     ("region-cache", &["limits", "tasks", "wire"]),
-    ("auth", &["wire"]),
+    ("auth", &["config", "wire"]),
     ("static-files", &[]),
     ("admin", &["telemetry", "static-files", "net", "tasks", "topology", "wire"]),
     (
@@ -157,7 +157,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
     ("mls-member", &[]),
     ("e2ee", &["mls-member"]),
     ("client", &["conversation", "e2ee", "media-metadata", "net", "wire"]),
-    ("control-api", &["auth", "client", "net", "tasks", "topology", "wire"]),
+    ("control-api", &["auth", "client", "config", "net", "tasks", "topology", "wire"]),
     ("server", ALL_CRATES),
     ("tui", &["client", "control-api", "wire"]),
     ("workload", &["checker", "client", "wire"]),

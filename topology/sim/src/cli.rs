@@ -231,7 +231,7 @@ fn load(name: &str) -> anyhow::Result<Scenario> {
         return Ok(scenario);
     }
     let path = Path::new(name);
-    let text = std::fs::read_to_string(path).with_context(|| {
+    let text = config::text::read(path).with_context(|| {
         let names: Vec<&str> = SHIPPED.iter().map(|(name, _)| *name).collect();
         format!("{name} is neither a built-in scenario ({}) nor a readable file", names.join(", "))
     })?;
@@ -240,7 +240,7 @@ fn load(name: &str) -> anyhow::Result<Scenario> {
         Some(world) => Ok(world),
         None => {
             let file = directory.join(world);
-            let text = std::fs::read_to_string(&file)
+            let text = config::text::read(&file)
                 .map_err(|error| format!("cannot read {}: {error}", file.display()))?;
             World::parse(&text)
                 .map_err(|errors| format!("{} is not a valid world:\n{errors}", file.display()))

@@ -1,7 +1,6 @@
 //! Stores the mesh's certificate authority in a directory: `ca.pem`, which every node trusts, and
 //! `ca.key.pem`, whose holder can impersonate any node.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -40,7 +39,7 @@ pub fn create(dir: &Path) -> anyhow::Result<MeshCa> {
 /// Fails if the CA is missing or invalid, or other users can read its key.
 pub fn load(dir: &Path) -> anyhow::Result<MeshCa> {
     let [cert, key] = files(dir);
-    let read = |path: &Path| match fs::read_to_string(path) {
+    let read = |path: &Path| match config::text::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             bail!(
                 "no CA in {}: create one with `hearth admin ca init --dir {}`",

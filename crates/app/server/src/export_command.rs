@@ -244,6 +244,6 @@ impl Brokers {
 
 fn password(file: &Path) -> anyhow::Result<String> {
     crate::authority::ensure_private(file)?;
-    let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    let text = config::text::read(file).with_context(|| file.display().to_string())?;
+    Ok(text.trim_end_matches('\n').to_owned())
 }

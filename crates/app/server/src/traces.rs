@@ -109,7 +109,7 @@ impl Exporter {
 
 fn read_headers(path: &Path) -> anyhow::Result<HeaderMap> {
     let file = path.display();
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {file}"))?;
+    let text = config::text::read(path).with_context(|| format!("cannot read {file}"))?;
     let parse = |line: &str| -> Option<(HeaderName, HeaderValue)> {
         let (name, value) = line.split_once(':')?;
         Some((name.parse().ok()?, value.trim().parse().ok()?))

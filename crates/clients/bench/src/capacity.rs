@@ -219,7 +219,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let mut costs = measured();
     for file in &options.costs {
         let name = || file.display().to_string();
-        let results = std::fs::read_to_string(file).with_context(name)?;
+        let results = control_api::text::read(file)?;
         anyhow::ensure!(!results.is_empty(), "{} is empty, so its benchmark has failed", name());
         for line in results.lines() {
             let result = serde_json::from_str(line).unwrap_or_default();

@@ -175,7 +175,7 @@ async fn find_running(common: &Common) -> anyhow::Result<PathBuf> {
 async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
     let mesh = LocalMesh::find(dir)?;
     let file = dir.join("world.toml");
-    let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+    let text = control_api::text::read(&file)?;
     let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{errors}"))?;
     let mut tenants = Vec::new();
     for name in names {
@@ -213,9 +213,7 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
 
 async fn deployment(common: &Common) -> anyhow::Result<Target> {
     let options = &common.deployment;
-    let read = |file: &PathBuf| {
-        std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
-    };
+    let read = |file: &PathBuf| control_api::text::read(file);
     let trust = match &options.ca {
         Some(file) => {
             Trust::authorities(&read(file)?).with_context(|| file.display().to_string())?

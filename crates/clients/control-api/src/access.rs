@@ -93,7 +93,7 @@ impl Access {
     #[must_use]
     pub fn is_served_in(&self, region: &str) -> bool {
         let allows_transit = || {
-            let text = std::fs::read_to_string(self.dir.join("world.toml")).ok()?;
+            let text = config::text::read(self.dir.join("world.toml")).ok()?;
             Some(World::parse(&text).ok()?.zone_of(&self.tenant)?.transit == Transit::Allow)
         };
         self.regions.iter().any(|it| it == region) || allows_transit() == Some(true)
@@ -186,7 +186,7 @@ impl Endpoints for EdgesFrom {
 pub fn trust(mesh: &LocalMesh) -> anyhow::Result<Trust> {
     let Some(ca) = &mesh.ca else { return Ok(Trust::system()) };
     let name = ca.display();
-    let pem = std::fs::read_to_string(ca).with_context(|| format!("cannot read {name}"))?;
+    let pem = config::text::read(ca).with_context(|| format!("cannot read {name}"))?;
     Trust::authorities(&pem).with_context(|| name.to_string())
 }
 
@@ -221,7 +221,7 @@ pub fn tenants(dir: &Path) -> anyhow::Result<Vec<String>> {
     match LocalMesh::find(dir) {
         Ok(mesh) => Ok(mesh.tenants.into_iter().map(|tenant| tenant.name).collect()),
         Err(FindError::NotRunning { dir: dir_name }) => {
-            let saved_world = std::fs::read_to_string(dir.join("world.toml")).ok();
+            let saved_world = config::text::read(dir.join("world.toml")).ok();
             let world = saved_world.and_then(|text| topology::World::parse(&text).ok());
             let world = world.ok_or(FindError::NotRunning { dir: dir_name })?;
             Ok(world.tenants.iter().map(|tenant| tenant.id.to_string()).collect())

@@ -281,8 +281,8 @@ impl AdminEndpoint {
         let (Some(admin), Some(token_file)) = (&self.admin, &self.token_file) else {
             return Ok(None);
         };
-        let token = std::fs::read_to_string(token_file)
-            .with_context(|| token_file.display().to_string())?;
+        let token =
+            config::text::read(token_file).with_context(|| token_file.display().to_string())?;
         Ok(Some(Control::new(admin, &token)))
     }
 }

@@ -289,7 +289,7 @@ impl LocalMesh {
 /// Returns the text of the world file at `path` or, if that cannot be read, of the built-in world
 /// with that name.
 pub fn world_text(path: &Path) -> anyhow::Result<String> {
-    match fs::read_to_string(path) {
+    match config::text::read(path) {
         Ok(text) => Ok(text),
         Err(error) => {
             let shipped = topology::world::SHIPPED.iter().find(|(name, _)| Path::new(name) == path);

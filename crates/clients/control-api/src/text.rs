@@ -1,11 +1,9 @@
 //! Handles untrusted text: decodes input files and sanitises messages for display in a terminal.
 
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::path::Path;
 
-/// Maximum size of a file that is read into memory, in bytes.
-const FILE_BYTES: u64 = 256 * 1024 * 1024;
+pub use config::text::decode;
+
 /// The replacement for a tab character.
 const TAB: &str = "    ";
 
@@ -15,47 +13,7 @@ const TAB: &str = "    ";
 /// Fails if the file is missing, unreadable, too large or not UTF-8. The message is one line that
 /// includes the file name and, for invalid UTF-8, the line number.
 pub fn read(file: &Path) -> anyhow::Result<String> {
-    let name = file.display();
-    let failed = |error: io::Error| anyhow::anyhow!("{name}: {error}");
-    let mut bytes = Vec::new();
-    let opened = File::open(file).map_err(failed)?;
-    opened.take(FILE_BYTES + 1).read_to_end(&mut bytes).map_err(failed)?;
-    if bytes.len() as u64 > FILE_BYTES {
-        anyhow::bail!("{name}: larger than {} MiB", FILE_BYTES >> 20);
-    }
-    decode(bytes, 1).map_err(|error| anyhow::anyhow!("{name}: {error}"))
-}
-
-/// The error for input that is not valid UTF-8.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line} is not UTF-8{hint}")]
-pub struct NotUtf8 {
-    /// Line number, starting at 1.
-    pub line: u64,
-    hint: &'static str,
-}
-
-/// Decodes bytes that start at line `first_line` of a file or pipe. Removes a byte order mark at
-/// the start of line 1.
-///
-/// # Errors
-/// Fails if the bytes are not valid UTF-8.
-pub fn decode(bytes: Vec<u8>, first_line: u64) -> Result<String, NotUtf8> {
-    let is_utf16 = first_line == 1 && matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    let mut text = String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let newlines = valid.iter().filter(|byte| **byte == b'\n').count() as u64;
-        let hint = if is_utf16 {
-            " (the input is UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`)"
-        } else {
-            ""
-        };
-        NotUtf8 { line: first_line + newlines, hint }
-    })?;
-    if first_line == 1 && text.starts_with('\u{feff}') {
-        text.remove(0);
-    }
-    Ok(text)
+    config::text::read(file).map_err(|error| anyhow::anyhow!("{}: {error}", file.display()))
 }
 
 /// Makes untrusted text safe to print as one line on a terminal. The result cannot move the cursor
@@ -94,15 +52,6 @@ mod tests {
             read(&dir.path().join("none")).unwrap_err().to_string().contains("none: No such file")
         );
         assert!(read(dir.path()).is_err(), "a directory");
-    }
-
-    #[test]
-    fn a_byte_order_mark_is_removed_and_utf_16_is_detected() {
-        assert_eq!(decode("\u{feff}hi".into(), 1).unwrap(), "hi");
-        assert_eq!(decode("\u{feff}hi".into(), 2).unwrap(), "\u{feff}hi");
-        let utf16 = b"\xff\xfeh\0i\0".to_vec();
-        assert!(decode(utf16.clone(), 1).unwrap_err().to_string().contains("iconv"));
-        assert_eq!(decode(utf16, 7).unwrap_err().to_string(), "line 7 is not UTF-8");
     }
 
     #[test]

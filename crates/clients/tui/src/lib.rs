@@ -7,6 +7,7 @@
 //! | `profile` | requests for profiles, blocking, and pinning or muting rooms |
 //! | `model` | the displayed state: rooms, messages, members and delivery status |
 //! | `screen`, `terminal`, `compose`, `draw` | full-screen mode: event loop, terminal setup, input field and rendering |
+//! | `line_reader` | splits standard input into lines |
 //! | `lines` | line mode, which accepts commands |
 //! | `pipe` | pipe mode, in which every line is a message |
 //! | `follow` | follow mode, which prints an encrypted conversation as JSON lines |
@@ -22,6 +23,7 @@ mod draw;
 mod encrypted;
 mod follow;
 mod input;
+mod line_reader;
 mod lines;
 mod model;
 mod pipe;

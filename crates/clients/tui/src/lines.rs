@@ -4,12 +4,12 @@ use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use client::Events;
-use control_api::out;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use control_api::{out, text};
 use tokio::time::{Instant, sleep_until};
 
 use super::controller::{Controller, Flow};
 use super::input::Input;
+use super::line_reader::LineReader;
 use super::model::OutputLine;
 
 /// Time allowed for pending operations after stdin ends, or for their next step before a command.
@@ -25,7 +25,7 @@ const SENDING_MAX: usize = 256;
 /// # Errors
 /// Fails if any requested operation failed.
 pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
-    let mut stdin = BufReader::new(tokio::io::stdin()).lines();
+    let (mut stdin, mut number) = (LineReader::new(tokio::io::stdin()), 0);
     let is_script = !std::io::stdin().is_terminal();
     // Input must not be run unless the requested conversation has opened.
     controller.exits_on_failure = true;
@@ -41,13 +41,16 @@ pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyho
         let flow = tokio::select! {
             Some(event) = events.next() => controller.on_event(event),
             outcome = controller.next_outcome() => controller.on_outcome(outcome),
-            line = stdin.next_line(), if !is_busy && controller.sending() < SENDING_MAX => match line? {
-                Some(line) if is_script && Input::parse(&line).refers_to_messages() => {
+            line = stdin.next(usize::MAX), if !is_busy && controller.sending() < SENDING_MAX => {
+                let Some(line) = line? else { break };
+                number += 1;
+                let line = text::decode(line, number)?;
+                if is_script && Input::parse(&line).refers_to_messages() {
                     submit_when_idle(&mut controller, &mut events, &line).await?
+                } else {
+                    controller.submit(&line)
                 }
-                Some(line) => controller.submit(&line),
-                None => break,
-            },
+            }
         };
         if flow != Flow::Continue {
             break;

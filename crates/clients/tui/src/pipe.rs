@@ -11,11 +11,12 @@ use client::{Event, Events};
 use control_api::interrupt::{Interrupted, Interrupts};
 use control_api::{out, text};
 use indicatif::{ProgressBar, ProgressStyle};
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader, Stdin};
+use tokio::io::{AsyncRead, Stdin};
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::limits;
 
 use super::controller::{Controller, Flow, RATE_LIMIT_NOTICE};
+use super::line_reader::LineReader;
 use super::lines::{finish, print_output};
 
 /// The command fails if no ack arrives for this long. Failover from a lost region takes only
@@ -125,7 +126,7 @@ impl Pipe {
         }
         controller.check_failures()?;
         self.done = self.lines.number;
-        self.reporter.progress.set_position(self.lines.bytes);
+        self.reporter.progress.set_position(self.lines.reader.bytes);
         self.reporter.progress.set_message(format!("{} lines sent", self.done));
         Ok(())
     }
@@ -192,34 +193,24 @@ fn progress() -> ProgressBar {
 
 /// Reads lines incrementally from a stream.
 pub(super) struct Lines<R> {
-    reader: BufReader<R>,
-    /// The bytes of the next line that have been read so far.
-    partial: Vec<u8>,
+    reader: LineReader<R>,
     /// Number of lines read.
     pub(super) number: u64,
-    bytes: u64,
 }
 
 impl<R: AsyncRead + Unpin> Lines<R> {
     pub(super) fn new(reader: R) -> Self {
-        Self { reader: BufReader::new(reader), partial: Vec::new(), number: 0, bytes: 0 }
+        Self { reader: LineReader::new(reader), number: 0 }
     }
 
-    /// Returns the next line without its LF or CRLF terminator, or `None` at the end of the input.
-    /// Cancel safe.
+    /// Returns the next line without its terminator, or `None` at the end of the input. Cancel safe.
     ///
     /// # Errors
     /// Fails if stdin cannot be read, or the line is not UTF-8 or exceeds the message size limit.
     pub(super) async fn next(&mut self) -> anyhow::Result<Option<String>> {
-        // A byte order mark and the line terminator do not count towards the message size.
-        const LINE_MAX: usize = limits::BODY_BYTES + "\u{feff}\r\n".len();
-        let capacity = (LINE_MAX + 1).saturating_sub(self.partial.len()) as u64;
-        (&mut self.reader).take(capacity).read_until(b'\n', &mut self.partial).await?;
-        if self.partial.is_empty() {
-            return Ok(None);
-        }
-        let mut line = std::mem::take(&mut self.partial);
-        self.bytes += line.len() as u64;
+        // A byte order mark does not count towards the message size.
+        const LINE_MAX: usize = limits::BODY_BYTES + "\u{feff}".len();
+        let Some(line) = self.reader.next(LINE_MAX).await? else { return Ok(None) };
         let number = self.number + 1;
         let too_long = || {
             anyhow::anyhow!(
@@ -229,9 +220,6 @@ impl<R: AsyncRead + Unpin> Lines<R> {
         };
         if line.len() > LINE_MAX {
             return Err(too_long());
-        }
-        for end in [b'\n', b'\r'] {
-            line.pop_if(|last| *last == end);
         }
         let line = text::decode(line, number)?;
         if line.len() > limits::BODY_BYTES {
@@ -309,5 +297,11 @@ mod tests {
         assert_eq!(lines.next().await.unwrap().as_deref(), Some("hello"));
         drop(writer);
         assert_eq!(lines.next().await.unwrap().as_deref(), Some("you"));
+    }
+
+    #[tokio::test]
+    async fn a_carriage_return_ends_a_line() {
+        let (lines, error) = read(b"one\rtwo\r\rthree\r\nfour\r").await;
+        assert_eq!((lines.join("|"), error), ("one|two||three|four".to_owned(), None));
     }
 }

@@ -2,7 +2,6 @@
 
 mod app;
 
-use std::fs;
 use std::io;
 use std::path::Path;
 
@@ -212,7 +211,7 @@ impl Signer {
         if private::is_exposed(path).map_err(io)? {
             return Err(KeyError::Exposed(path.into()));
         }
-        let pem = fs::read_to_string(path).map_err(io)?;
+        let pem = config::text::entries(&[config::text::read(path).map_err(io)?]).join("\n");
         let key = SigningKey::from_pkcs8_pem(&pem).map_err(|_| KeyError::NotAKey(path.into()))?;
         Ok(Self::new(&key))
     }

@@ -62,10 +62,12 @@ impl Diagnostics {
     }
 }
 
-/// Returns a "did you mean" hint if a known name is at most two edits away from `name`.
+/// Returns a "did you mean" hint if a known name is at most two edits away from `name`, in any
+/// case.
 pub fn suggest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let typed = crate::text::trim(name).to_lowercase();
     let (edits, closest) =
-        known.into_iter().map(|known| (levenshtein(name, known), known)).min()?;
+        known.into_iter().map(|known| (levenshtein(&typed, &known.to_lowercase()), known)).min()?;
     (edits <= 2 && edits < name.chars().count()).then(|| format!("did you mean \"{closest}\"?"))
 }
 

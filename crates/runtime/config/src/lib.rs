@@ -14,6 +14,7 @@ mod field;
 mod render;
 mod section;
 mod table;
+pub mod text;
 
 use std::path::{Path, PathBuf};
 
@@ -28,8 +29,7 @@ pub use table::{Located, Table};
 /// # Errors
 /// Fails if the file cannot be read or is invalid.
 pub fn load<T>(path: &Path, read: impl FnOnce(&Table<'_>) -> Option<T>) -> Result<T, LoadError> {
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| LoadError::Io { path: path.to_owned(), error })?;
+    let text = text::read(path).map_err(|error| LoadError::Io { path: path.to_owned(), error })?;
     parse(&text, read).map_err(|errors| LoadError::Invalid { path: path.to_owned(), errors })
 }
 

@@ -43,9 +43,20 @@ pub(crate) fn parse<'a>(text: &'a str, errors: &Diagnostics) -> Option<DeTable<'
     let (root, syntax_errors) = DeTable::parse_recoverable(text);
     for error in &syntax_errors {
         let problem = format!("invalid TOML: {}", error.message());
-        errors.add(error.span().map_or(1, line), problem, "see https://toml.io for the syntax");
+        let line = error.span().map_or(1, line);
+        errors.add(line, problem, syntax_hint(text.lines().nth(line - 1).unwrap_or_default()));
     }
     syntax_errors.is_empty().then(|| table_with_lines(root.into_inner(), &line))
+}
+
+/// Names a character that a word processor or a web page has put in place of a space or a quote.
+fn syntax_hint(line: &str) -> String {
+    let is_disguised =
+        |c: &char| (!c.is_ascii() && crate::text::is_blank(*c)) || matches!(c, '‘'..='„');
+    match line.chars().find(is_disguised) {
+        Some(c) => format!("replace U+{:04X} with a plain space or quote", u32::from(c)),
+        None => "see https://toml.io for the syntax".to_owned(),
+    }
 }
 
 fn table_with_lines<'a>(table: DeTable<'a>, line: &dyn Fn(Range<usize>) -> usize) -> DeTable<'a> {

@@ -135,6 +135,18 @@ fn syntax_errors_and_misplaced_values_are_reported() {
 }
 
 #[test]
+fn a_character_that_only_looks_like_syntax_is_named() {
+    assert!(read("name\u{a0}= 'x'").unwrap_err().contains("U+00A0"));
+    assert!(read("name = \u{201c}x\u{201d}").unwrap_err().contains("U+201C"));
+    assert!(!read("name = '\u{e4}").unwrap_err().contains("U+"));
+}
+
+#[test]
+fn a_name_in_another_case_is_suggested() {
+    assert_eq!(suggest("GLOBAL", ["eu", "global"]).unwrap(), "did you mean \"global\"?");
+}
+
+#[test]
 fn a_missing_file_is_named() {
     let error = load(Path::new("/nowhere/core.toml"), |table| table.read::<Item>()).unwrap_err();
     assert!(error.to_string().starts_with("cannot read /nowhere/core.toml: "), "{error}");

@@ -158,8 +158,9 @@ impl Egress {
         let zones = world.zones.iter().map(|zone| (zone.id, hosts(zone))).collect();
         let mut authorities = Vec::new();
         for file in config.ca_files.iter().map(|file| config_dir.join(file)) {
-            let certs: Result<Vec<_>, _> =
-                CertificateDer::pem_file_iter(&file).and_then(Iterator::collect);
+            let pem = config::text::read(&file)
+                .map_err(|error| StartError(format!("{}: {error}", file.display())))?;
+            let certs: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
             authorities
                 .extend(certs.map_err(|error| StartError(format!("{}: {error}", file.display())))?);
         }

@@ -118,7 +118,8 @@ impl Access {
 
 fn tls_config_from_ca(file: &Path) -> Result<ClientConfig, SinkError> {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(file).map_err(failed)? {
+    let pem = config::text::read(file).map_err(failed)?;
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         roots.add(certificate.map_err(failed)?).map_err(failed)?;
     }
     if roots.is_empty() {

@@ -132,9 +132,9 @@ impl Kms {
 
 /// Reads a file that only its owner may read, without its final line break.
 async fn read_secret(path: &Path) -> Result<String, ProviderError> {
-    let text = tokio::fs::read_to_string(path).await?;
+    let text = config::text::decode(tokio::fs::read(path).await?, 1)?;
     if auth::private::is_exposed(path)? {
         return Err("the file is readable by other users; run chmod 600 on it".into());
     }
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+    Ok(text.trim_end_matches('\n').to_owned())
 }

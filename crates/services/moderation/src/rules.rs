@@ -8,6 +8,7 @@ mod words;
 
 use std::cell::LazyCell;
 
+use config::text::trim;
 use http::{HeaderValue, Uri};
 use serde::{Deserialize, Serialize};
 
@@ -240,9 +241,9 @@ impl Matcher {
                 if !(0.0..=1.0).contains(threshold) {
                     return Err("threshold: must be between 0 and 1");
                 }
-                let bearer = token.as_ref().map(|token| format!("Bearer {token}").parse());
+                let bearer = token.as_ref().map(|token| format!("Bearer {}", trim(token)).parse());
                 Ok(Self::Classifier(Classifier {
-                    uri: url.parse().map_err(|_| "url: not a valid URL")?,
+                    uri: trim(url).parse().map_err(|_| "url: not a valid URL")?,
                     authorization: bearer
                         .transpose()
                         .map_err(|_| "token: not a valid header value")?,

@@ -230,6 +230,7 @@ fn parse(
     }
     let text = std::str::from_utf8(publish.payload.as_slice())
         .map_err(|_| Refusal::new(ErrorCode::BadFrame, "the payload is not UTF-8"))?;
+    let text = text.trim_start_matches(config::text::BOM);
     let (id, forwarded) = Forwarded::split(&publish.properties);
     let parent = forwarded.user_property("traceparent").and_then(TraceParent::parse);
     let may_be_json =

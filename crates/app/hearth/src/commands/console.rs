@@ -56,7 +56,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
 async fn locate(options: &Options) -> anyhow::Result<(String, Option<String>)> {
     if let Some(admin) = &options.admin {
         let Some(file) = &options.token_file else { return Ok((admin.clone(), None)) };
-        let token = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
+        let token = config::text::read(file).with_context(|| file.display().to_string())?;
         return Ok((admin.clone(), Some(token.trim().to_owned())));
     }
     let dir = options.data.path()?;

@@ -1,6 +1,5 @@
 //! Builds an edge's token verifier from the tenants' identity providers in the world file.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -71,7 +70,7 @@ fn read(jwks: topology::Jwks, world_dir: &Path) -> anyhow::Result<Jwks> {
         topology::Jwks::Inline(json) => json,
         topology::Jwks::File(file) => {
             let path = world_dir.join(file);
-            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?
+            config::text::read(&path).with_context(|| format!("cannot read {}", path.display()))?
         }
     };
     Ok(Jwks::parse(&json)?)
@@ -94,5 +93,5 @@ async fn get(url: &str) -> Result<Document, FetchError> {
     let body = Limited::new(body, DOCUMENT_BYTES).collect().await?.to_bytes();
     let cache_control = head.headers.get(header::CACHE_CONTROL).and_then(|it| it.to_str().ok());
     let cache_control = cache_control.unwrap_or_default().to_owned();
-    Ok(Document { body: String::from_utf8(body.into())?, cache_control })
+    Ok(Document { body: config::text::decode(body.into(), 1)?, cache_control })
 }

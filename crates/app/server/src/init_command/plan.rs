@@ -136,7 +136,7 @@ pub(super) struct Plan {
 impl Plan {
     /// Reads a plan, whose world must be able to replace `previous` in a deployment with data.
     pub(super) fn read(path: &Path, previous: Option<&World>) -> anyhow::Result<Self> {
-        let text = std::fs::read_to_string(path).with_context(|| {
+        let text = config::text::read(path).with_context(|| {
             format!("cannot read {} (`hearth init --example` prints a plan)", path.display())
         })?;
         let parsed = config::parse(&text, |root| {

@@ -163,7 +163,7 @@ impl Data {
             bail!("the restore into {dir} has not finished: run `hearth backup restore` again");
         }
         let saved_path = self.dir.join("world.toml");
-        let saved = match fs::read_to_string(&saved_path) {
+        let saved = match config::text::read(&saved_path) {
             Ok(text) => Some(text),
             // The given file replaces the saved one, even if another user has made that unreadable.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound || given.is_some() => None,

@@ -315,7 +315,7 @@ impl CertificateFiles {
     pub(super) fn read(&self) -> anyhow::Result<Tls> {
         let Self { cert, key, host } = self;
         let read = |option: &str, path: &Path| {
-            fs::read_to_string(path)
+            config::text::read(path)
                 .with_context(|| format!("{option}: cannot read {}", path.display()))
         };
         let names = format!("--tls-cert {} --tls-key {}", cert.display(), key.display());

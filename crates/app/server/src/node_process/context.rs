@@ -2,7 +2,6 @@
 //! node's certificate.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -91,7 +90,7 @@ impl NodeContext {
         let MeshSection { ca, cert, key, .. } = &self.common.mesh;
         let pem = |path: &Path, setting: &str| {
             let hint = "create it with `hearth admin ca issue`";
-            fs::read_to_string(path).with_context(|| {
+            config::text::read(path).with_context(|| {
                 format!("[mesh] {setting}: cannot read {} ({hint})", path.display())
             })
         };
@@ -190,7 +189,7 @@ fn advertised(mesh: &MeshSection, default_port: u16) -> anyhow::Result<Option<Ho
 
 /// Reads the file that the configuration key `key` names.
 pub(super) fn read_text(path: &Path, key: &str) -> anyhow::Result<String> {
-    fs::read_to_string(path).with_context(|| format!("{key}: cannot read {}", path.display()))
+    config::text::read(path).with_context(|| format!("{key}: cannot read {}", path.display()))
 }
 
 /// Reads and validates a world file.
@@ -200,7 +199,7 @@ pub(super) fn read_text(path: &Path, key: &str) -> anyhow::Result<String> {
 pub fn read_world(path: &Path) -> anyhow::Result<World> {
     let file = path.display();
     let text =
-        fs::read_to_string(path).with_context(|| format!("cannot read the world file {file}"))?;
+        config::text::read(path).with_context(|| format!("cannot read the world file {file}"))?;
     World::parse(&text).map_err(|errors| anyhow::anyhow!("{file}: {errors}"))
 }
 
@@ -223,7 +222,7 @@ pub(super) fn read_revoked(path: &Path) -> anyhow::Result<BTreeSet<String>> {
 pub(crate) fn read_secret(path: &Path) -> anyhow::Result<String> {
     authority::ensure_private(path)?;
     let name = path.display();
-    let text = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+    let text = config::text::read(path).with_context(|| format!("cannot read {name}"))?;
     let secret = text.trim();
     if secret.len() < SECRET_BYTES_MIN {
         bail!(

@@ -47,7 +47,7 @@ fn read_secret(path: &Path, key: &str) -> anyhow::Result<String> {
     let secret = read_text(path, key)?;
     authority::ensure_private(path).with_context(|| key.to_owned())?;
     // Editors and `echo` add a trailing newline.
-    let secret = secret.trim_end_matches(['\r', '\n']);
+    let secret = secret.trim_end_matches('\n');
     if secret.is_empty() {
         bail!("{key}: {} is empty", path.display());
     }

@@ -252,6 +252,14 @@ mod tests {
     }
 
     #[test]
+    fn every_kind_of_line_end_separates_messages() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "[12:30] <a> 1\r[12:31] <b> 2\r\n[12:32] <c> 3\n").unwrap();
+        let lines = Log::read(file.path()).unwrap().lines;
+        assert_eq!(Vec::from_iter(lines.iter().map(|line| &line.text)), ["1", "2", "3"]);
+    }
+
+    #[test]
     fn a_file_without_a_message_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("empty.txt");

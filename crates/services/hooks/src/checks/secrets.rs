@@ -35,7 +35,7 @@ impl Secrets {
         let mut files = HashMap::new();
         for check in world.current_tenants().into_iter().filter_map(|tenant| tenant.check) {
             let path = world_dir.join(&check.secret_file);
-            if let Ok(secrets) = parse(&path, std::fs::read_to_string(&path)) {
+            if let Ok(secrets) = parse(&path, config::text::read(&path)) {
                 files.insert(path, Loaded { secrets, checked_at: Instant::now() });
             }
         }
@@ -52,7 +52,9 @@ impl Secrets {
             }
             previous = Some(loaded.secrets.clone());
         }
-        let secrets = match (parse(&path, tokio::fs::read_to_string(&path).await), previous) {
+        let bytes = tokio::fs::read(&path).await;
+        let text = bytes.and_then(|bytes| Ok(config::text::decode(bytes, 1)?));
+        let secrets = match (parse(&path, text), previous) {
             (Err(error), Some(previous)) => {
                 tracing::warn!(error, "keeping the previous secrets of a send check");
                 previous
@@ -82,7 +84,7 @@ pub fn validate(
         let invalid = |error: String| StartError(format!("tenant {}: {error}", tenant.id));
         url::Url::parse(&check.url).map_err(|error| invalid(format!("check_url: {error}")))?;
         let path = world_dir.join(&check.secret_file);
-        parse(&path, std::fs::read_to_string(&path)).map_err(invalid)?;
+        parse(&path, config::text::read(&path)).map_err(invalid)?;
     }
     Ok(())
 }

@@ -19,7 +19,8 @@ impl FileKey {
     }
 
     async fn read(&self) -> Result<LessSafeKey, ProviderError> {
-        let bytes = HEX.decode(read_secret(&self.0).await?.as_bytes()).unwrap_or_default();
+        let text = read_secret(&self.0).await?;
+        let bytes = HEX.decode(config::text::trim(&text).as_bytes()).unwrap_or_default();
         let key = UnboundKey::new(&AES_256_GCM, &bytes);
         Ok(LessSafeKey::new(key.map_err(|_| "the file must contain 64 hexadecimal digits")?))
     }

@@ -11,10 +11,11 @@ pub(super) struct Links {
 
 impl Links {
     pub(super) fn new(deny: &[String], allow: Option<&[String]>) -> Result<Self, &'static str> {
+        let deny = hosts(deny)?;
         if deny.is_empty() && allow.is_none() {
             return Err("links: requires deny or allow");
         }
-        Ok(Self { deny: hosts(deny)?, allow: allow.map(hosts).transpose()? })
+        Ok(Self { deny, allow: allow.map(hosts).transpose()? })
     }
 
     /// Returns whether the text contains a forbidden link.
@@ -61,11 +62,11 @@ fn linked_hosts(text: &str) -> Vec<(String, bool)> {
 
 /// Normalizes host names to the form used in URLs: lower case and Punycode.
 fn hosts(names: &[String]) -> Result<Vec<String>, &'static str> {
-    let host = |name: &String| {
+    let host = |name: &str| {
         let host = Host::parse(name.trim_matches('.')).ok().filter(|_| !name.contains('*'));
         host.map(|host| host.to_string()).ok_or("links: expected host names, such as example.org")
     };
-    names.iter().map(host).collect()
+    config::text::entries(names).into_iter().map(host).collect()
 }
 
 fn is_listed(host: &str, list: &[String]) -> bool {
@@ -104,5 +105,12 @@ mod tests {
         ] {
             assert!(links.forbid(text), "{text}");
         }
+    }
+
+    #[test]
+    fn invisible_characters_and_line_ends_around_a_host_change_nothing() {
+        let typed = ["\u{feff} a.example\r", "b.example \r\nc.example", ""].map(String::from);
+        assert_eq!(hosts(&typed).unwrap(), ["a.example", "b.example", "c.example"]);
+        assert!(Links::new(&[" ".into()], None).is_err());
     }
 }

@@ -31,6 +31,7 @@ pub(super) struct Folded {
 impl Words {
     /// Compiles a word list. A word that ends in `*` matches every word with that prefix.
     pub(super) fn new(words: &[String]) -> Result<Self, &'static str> {
+        let words = config::text::entries(words);
         if words.is_empty() || words.iter().any(|word| fold(word).trim().is_empty()) {
             return Err(
                 "words: requires at least one word, and each must contain a letter or a digit",
@@ -38,7 +39,7 @@ impl Words {
         }
         let cases = words.iter().flat_map(|word| [word.to_lowercase(), word.to_uppercase()]);
         let latin: Vec<String> = cases.map(|word| to_latin(&word)).collect();
-        Ok(Self { plain: compile(words)?, latin: compile(&latin)? })
+        Ok(Self { plain: compile(&words)?, latin: compile(&latin)? })
     }
 
     pub(super) fn occur_in(&self, text: &Folded) -> bool {
@@ -54,10 +55,10 @@ impl Folded {
     }
 }
 
-fn compile(words: &[String]) -> Result<Box<NFA>, &'static str> {
-    let patterns = words.iter().map(|word| {
+fn compile(words: &[impl AsRef<str>]) -> Result<Box<NFA>, &'static str> {
+    let patterns = words.iter().map(AsRef::as_ref).map(|word: &str| {
         let folded = fold(word);
-        if word.ends_with('*') { folded.trim_end().to_owned() } else { folded }
+        if word.ends_with(['*', '＊']) { folded.trim_end().to_owned() } else { folded }
     });
     // A DFA would need hundreds of bytes per byte of pattern.
     NFA::builder().prefilter(false).build(patterns).map(Box::new).map_err(|_| "words: too many")
@@ -160,5 +161,14 @@ mod tests {
         assert!(!occurs("cam*", "scampi"));
         assert!(!occurs("कम", "काम"));
         assert!(!occurs("はか", "はが"));
+    }
+
+    #[test]
+    fn invisible_characters_and_line_ends_around_a_word_change_nothing() {
+        for word in ["scam* ", "scam*\r", "\u{feff}scam*\u{a0}", "scam*\u{200b}", "scam*\rfraud"] {
+            assert!(occurs(word, "scammer"), "{word:?}");
+        }
+        assert!(Words::new(&["scam".into(), "\r".into(), String::new()]).is_ok());
+        assert!(Words::new(&[" ".into()]).is_err());
     }
 }

@@ -52,9 +52,10 @@ struct Grant {
 impl Fcm {
     pub(crate) fn load(config: &FcmConfig, dir: &Path) -> Result<Self, String> {
         let file = dir.join(&config.service_account_file);
-        let text = std::fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let text =
+            config::text::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
         let invalid_key = || format!("{} is not a service account key", file.display());
-        let account: Account = serde_json::from_slice(&text).map_err(|_| invalid_key())?;
+        let account: Account = serde_json::from_str(&text).map_err(|_| invalid_key())?;
         let key = Rs256::from_pem(&account.private_key).ok_or_else(invalid_key)?;
         let url = base_url(config.url.as_deref().unwrap_or("https://fcm.googleapis.com"))?;
         let send_url = format!("{url}/v1/projects/{}/messages:send", account.project_id);

@@ -30,8 +30,9 @@ impl Es256 {
     }
 
     pub(super) fn load(file: &Path) -> Result<Self, String> {
-        let pem = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
-        let der = PrivatePkcs8KeyDer::from_pem_slice(&pem).ok();
+        let pem =
+            config::text::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let der = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).ok();
         der.and_then(|der| Self::from_pkcs8(der.secret_pkcs8_der())).ok_or_else(|| {
             format!("{} does not contain a P-256 key in PKCS #8 format", file.display())
         })

@@ -52,9 +52,9 @@ impl Mailer {
         }
         if let (Some(username), Some(file)) = (&config.username, &config.password_file) {
             let file = dir.join(file);
-            let password = std::fs::read_to_string(&file)
+            let password = config::text::read(&file)
                 .map_err(|error| format!("{}: {error}", file.display()))?;
-            let password = password.trim_end_matches(['\r', '\n']).to_owned();
+            let password = password.trim_end_matches('\n').to_owned();
             transport = transport.credentials(Credentials::new(username.clone(), password));
         }
         Ok(Self { host, public_url: config.public_url.clone(), from, transport: transport.build() })

@@ -34,9 +34,12 @@ impl Client {
         }
         let mut authorization = None;
         if let Some(file) = &cluster.credentials_file {
-            let credentials = std::fs::read(config_dir.join(file))
+            let credentials = config::text::read(config_dir.join(file))
                 .map_err(|error| invalid(format!("{}: {error}", file.display())))?;
-            let basic = format!("Basic {}", data_encoding::BASE64.encode(credentials.trim_ascii()));
+            let basic = format!(
+                "Basic {}",
+                data_encoding::BASE64.encode(credentials.trim_ascii().as_bytes())
+            );
             let value = HeaderValue::try_from(basic).expect("base64 is a valid header value");
             authorization.insert(value).set_sensitive(true);
         }

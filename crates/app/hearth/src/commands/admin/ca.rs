@@ -1,6 +1,5 @@
 //! `hearth admin ca`: manages a mesh's certificate authority and its node certificates.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -164,7 +163,7 @@ fn issue(
 fn write(ca: &MeshCa, node: &NodePattern, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
     let issued = ca.issue_pem(node, days)?;
     // During a CA rotation the file holds both CAs, and a running node must keep trusting both.
-    let trusted = fs::read_to_string(out.join(authority::CERT_FILE)).unwrap_or_default();
+    let trusted = config::text::read(out.join(authority::CERT_FILE)).unwrap_or_default();
     let trusted =
         if trusted.contains(ca.cert_pem().trim()) { trusted.as_str() } else { ca.cert_pem() };
     let files = [(CERT, issued.cert.as_str()), (KEY, &issued.key), (authority::CERT_FILE, trusted)];
@@ -178,7 +177,7 @@ fn write(ca: &MeshCa, node: &NodePattern, out: &Path, days: u32) -> anyhow::Resu
 fn renew(dir: &Path, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
     let ca = authority::load(dir)?;
     let cert = out.join(CERT);
-    let pem = fs::read_to_string(&cert).with_context(|| {
+    let pem = config::text::read(&cert).with_context(|| {
         format!(
             "cannot read {} (use `hearth admin ca issue` to create the first certificate)",
             cert.display()
@@ -189,11 +188,11 @@ fn renew(dir: &Path, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 fn revoke(cert: &Path, list: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let pem = fs::read_to_string(cert)
+    let pem = config::text::read(cert)
         .with_context(|| format!("cannot read the certificate {}", cert.display()))?;
     let node = mesh::subject_of_pem(&pem).with_context(|| cert.display().to_string())?;
     let serial = mesh::serial_of_pem(&pem).with_context(|| cert.display().to_string())?;
-    let before = match fs::read_to_string(list) {
+    let before = match config::text::read(list) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("cannot read {}", list.display()))?,
     };
@@ -208,6 +207,8 @@ fn revoke(cert: &Path, list: &Path) -> anyhow::Result<Vec<PathBuf>> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use std::os::unix::fs::PermissionsExt as _;
 
     use mesh::Identity;

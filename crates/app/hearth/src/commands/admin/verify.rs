@@ -23,6 +23,6 @@ pub(super) fn run(options: &Options) -> anyhow::Result<()> {
 
 fn read(path: &Path) -> anyhow::Result<serde_json::Value> {
     let name = path.display();
-    let text = std::fs::read(path).with_context(|| format!("failed to read {name}"))?;
-    serde_json::from_slice(&text).with_context(|| format!("{name} is not valid JSON"))
+    let text = config::text::read(path).with_context(|| format!("failed to read {name}"))?;
+    serde_json::from_str(&text).with_context(|| format!("{name} is not valid JSON"))
 }

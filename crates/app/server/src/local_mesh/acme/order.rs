@@ -62,7 +62,7 @@ impl Authority {
         }
         if let Some(ca) = &self.ca {
             let name = || format!("--acme-ca {}", ca.display());
-            let pem = std::fs::read_to_string(ca).with_context(name)?;
+            let pem = config::text::read(ca).with_context(name)?;
             client::Trust::authorities(&pem).with_context(name)?;
         }
         Ok(())
