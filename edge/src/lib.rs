@@ -12,7 +12,7 @@
 //! | `api` | the HTTP API and the web client's files |
 //! | `transport` | WebSocket, MQTT, server-sent events and long polling |
 //! | `extract`, `shared` | request extractors and handler state for `api` and `transport` |
-//! | `sign_in` | lists a new user in the directory, and adds them to the `auto_join` groups |
+//! | `sign_in` | records a new user, lists them in the directory, and adds them to the `auto_join` groups |
 //! | `own_membership` | waits until a user's inbox shows their own join or leave |
 //! | `session` | session lifecycle and client frames, independent of the transport |
 //! | `attachments`, `known_users`, `send_check` | checks that both `api` and `session` apply to commands |

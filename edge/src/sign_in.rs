@@ -1,9 +1,10 @@
-//! A user's first sign-in to a tenant that has a directory: fills their display name, adds them to
-//! the `auto_join` groups, and then records the sign-in in their stream, which lists them.
+//! A user's first sign-in. If the tenant has a directory, it fills their display name and adds them to
+//! the `auto_join` groups. Then it is recorded in their stream, which makes them known and lists them.
 //!
 //! Every step is idempotent and the record is the last, so any edge completes an interrupted
 //! sign-in. The work runs in the background, and a returning user costs each edge one read.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,11 +39,11 @@ const RECORDS_AT_ONCE: usize = 128;
 /// Requests wait for a sign-in at most until this long after its start.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-type Key = (TenantId, UserId);
-
 pub(crate) struct SignIns {
     route: Arc<Route<Dispatcher>>,
-    seen: Mutex<LruCache<Key, Seen>>,
+    /// Keyed by a hash, so that an edge outside the zone retains no user IDs.
+    seen: Mutex<LruCache<u64, Seen>>,
+    hasher: RandomState,
     pending: Pool<TenantId, UserId>,
     records: FairSemaphore<TenantId, ()>,
 }
@@ -62,6 +63,7 @@ impl SignIns {
         Arc::new(Self {
             route: route.clone(),
             seen: Mutex::new(LruCache::sparse(SEEN_MAX)),
+            hasher: RandomState::new(),
             pending: queue::pool("edge_sign_ins", Pool::reserving(PENDING)),
             records: FairSemaphore::new(RECORDS_AT_ONCE),
         })
@@ -71,10 +73,7 @@ impl SignIns {
     pub(crate) async fn observe(self: &Arc<Self>, claims: &Claims) {
         let world = &self.route.env.world;
         // The request for a stream token has already been observed.
-        if claims.kind != TokenKind::Identity
-            || claims.user.is_program()
-            || !world.has_directory(&claims.tenant)
-        {
+        if claims.kind != TokenKind::Identity || claims.user.is_program() {
             return;
         }
         self.start(claims);
@@ -93,21 +92,27 @@ impl SignIns {
         let waiting = self
             .seen
             .lock()
-            .peek(&key_of(actor))
+            .peek(&self.key_of(actor))
             .and_then(|seen| Some((seen.settling.clone()?, seen.deadline)));
         if let Some((settling, deadline)) = waiting {
             _ = timeout_at(deadline, settling.cancelled()).await;
         }
     }
 
+    fn key_of(&self, actor: &Actor) -> u64 {
+        self.hasher.hash_one((&actor.tenant, &actor.user))
+    }
+
     fn start(self: &Arc<Self>, claims: &Claims) {
         let env = &self.route.env;
         let actor = actor_of(claims);
         let era = env.restore_of(&actor.tenant).unwrap_or_default().era;
-        let has_name = claims.name.is_some();
+        let has_directory = env.world.has_directory(&actor.tenant);
+        let has_name = has_directory && claims.name.is_some();
         let mut seen = self.seen.lock();
-        let is_known =
-            seen.get(&key_of(&actor)).is_some_and(|it| it.era == era && (it.has_name || !has_name));
+        let is_known = seen
+            .get(&self.key_of(&actor))
+            .is_some_and(|it| it.era == era && (it.has_name || !has_name));
         // The layer of services maintains the catalogs of groups.
         if is_known || env.lacks_stored_lists(&actor.tenant) {
             return;
@@ -119,12 +124,12 @@ impl SignIns {
         let settling = CancellationToken::new();
         let deadline = Instant::now() + WAIT_MAX;
         seen.put(
-            key_of(&actor),
-            Seen { era, has_name, settling: Some(settling.clone()), deadline },
+            self.key_of(&actor),
+            Seen { era, has_name, settling: has_directory.then(|| settling.clone()), deadline },
         );
         drop(seen);
         let sign_ins = self.clone();
-        let name = claims.name.clone();
+        let name = if has_directory { claims.name.clone() } else { None };
         env.tasks.spawn_until_stop("sign-in", async move {
             sign_ins.run(&actor, name.as_deref(), &settling).await;
             drop(permit);
@@ -141,7 +146,7 @@ impl SignIns {
             backoff.pause().await;
         }
         settling.cancel();
-        if let Some(seen) = self.seen.lock().peek_mut(&key_of(actor)) {
+        if let Some(seen) = self.seen.lock().peek_mut(&self.key_of(actor)) {
             seen.settling.take_if(|settling| settling.is_cancelled());
         }
     }
@@ -164,10 +169,6 @@ impl SignIns {
         }
         Ok(())
     }
-}
-
-fn key_of(actor: &Actor) -> Key {
-    (actor.tenant.clone(), actor.user.clone())
 }
 
 /// During a rolling upgrade, an owner may not support the commands yet.
@@ -199,7 +200,9 @@ async fn prepare(
             route.command(stream, actor.clone(), UserCommand::AdoptName(name.into())).await,
         )
     };
-    let joined = async { if is_first { join_groups(route, actor, stream).await } else { Ok(()) } };
+    let is_joining = is_first && route.env.world.has_directory(&actor.tenant);
+    let joined =
+        async { if is_joining { join_groups(route, actor, stream).await } else { Ok(()) } };
     let (named, joined) = join(named, joined).await;
     named.and(joined).map(|()| is_first)
 }

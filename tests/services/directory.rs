@@ -146,3 +146,26 @@ async fn a_directory_that_is_turned_on_later_follows_renames_and_erasures() {
         "keptname",
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sign_in_counts_while_the_directory_is_off() {
+    let world = load_world("one-region");
+    let mut mesh = Mesh::in_world(&world.replace("directory = \"on\"", ""));
+    let root = User::with_roles(&mesh, "demo", "root", &["tenant_admin"]);
+    let [early, late] = ["early", "late"].map(|it| User::new(&mesh, "eu-west", "demo", it));
+    root.get("/v1/limits").await;
+    drop(early.connect().await);
+    eventually("a user who has only connected to be known", || async {
+        let takeout = root.request_ok("POST", "/v1/takeouts", json!({"user_id": "early"})).await;
+        (takeout["unknown_user_ids"] == json!([])).then_some(())
+    })
+    .await;
+    mesh.stop();
+    std::fs::write(mesh.dir().join("world.toml"), world).unwrap();
+    mesh.start();
+
+    until_listed(&root, "users", "", &["early", "root"]).await;
+    let group = format!("/v1/groups/{}", root.group(&[]).await);
+    root.request_ok("PATCH", &group, json!({"join_policy": "open", "auto_join": true})).await;
+    assert_eq!((inbox(&early).await.len(), inbox(&late).await.len()), (0, 1));
+}
