@@ -3,6 +3,7 @@
 //! token formats are defined in the `auth` crate.
 
 mod bots;
+pub(crate) mod deactivated;
 pub(crate) mod erased;
 mod erasure_poll;
 mod follower;
@@ -23,15 +24,16 @@ use boxed_async::boxed_async;
 use conversation::rights::{self, Action};
 use futures_util::future::join;
 use tokio::time::Instant;
-use wire::command::{Actor, Refusal, UserCommand};
+use wire::TenantId;
+use wire::command::{Actor, Refusal};
 use wire::revocation::ISSUED_HEADER;
 use wire::service::PolledList;
-use wire::{ConversationId, ConversationKind, ErrorCode, TenantId, UserId};
 
 use crate::client::registry::Registry;
 use crate::client::{Session, TOKEN_WITHDRAWN};
 use crate::env::Env;
 use bots::Bots;
+use deactivated::DeactivatedUsers;
 use erased::ErasedUsers;
 use follower::{Activity, ByTenant};
 use issuers::{Fetch, Issuers};
@@ -51,6 +53,7 @@ pub(crate) struct Auth {
     pub(crate) spent_tokens: SpentTokens,
     pub(crate) used_tickets: UsedTickets,
     pub(crate) erased: Arc<ErasedUsers>,
+    pub(crate) deactivated: Arc<DeactivatedUsers>,
     pub(crate) revocations: Revocations,
     bots: Arc<Bots>,
     roles: Arc<RoleReports>,
@@ -76,6 +79,7 @@ impl Auth {
             spent_tokens: SpentTokens::default(),
             used_tickets: UsedTickets::default(),
             erased,
+            deactivated: Arc::default(),
             revocations: Revocations::new(),
             bots: Arc::new(Bots::new(env.world.clone(), env.mesh.clone())),
             roles: RoleReports::new(),
@@ -170,34 +174,6 @@ impl Auth {
         if let Some(suspended) = self.suspensions.get(&session.actor.tenant) {
             suspension_poll::end_if_suspended(&suspended, session);
         }
-    }
-
-    /// Uses the cached list, which the tenant's request has loaded.
-    pub(crate) fn is_deactivated(&self, tenant: &TenantId, user: &UserId) -> bool {
-        self.suspensions.get(tenant).is_some_and(|it| it.deactivated.read().contains(user))
-    }
-
-    /// Rejects a send to the direct conversation with a deactivated user.
-    pub(crate) fn check_recipient(
-        &self,
-        sender: &Actor,
-        id: &ConversationId,
-        command: &UserCommand,
-    ) -> Result<(), Refusal> {
-        let Actor { tenant, user, .. } = sender;
-        // The id is a hash of both users, so it can only be compared with each candidate's.
-        let has_deactivated = id.kind == ConversationKind::Direct
-            && matches!(command, UserCommand::Send(_))
-            && self.suspensions.get(tenant).is_some_and(|suspended| {
-                suspended.deactivated.read().iter().any(|it| id.is_direct_of(tenant, user, it))
-            });
-        if has_deactivated {
-            return Err(Refusal::new(
-                ErrorCode::Forbidden,
-                "the recipient's account is deactivated",
-            ));
-        }
-        Ok(())
     }
 
     /// Polls a tenant's suspensions now, so that this edge reflects a change that it has forwarded.

@@ -37,6 +37,7 @@ use topology::World;
 use wire::command::{Actor, Refusal};
 use wire::{NodeId, RegionId, Subject, UserId};
 
+use crate::auth::Auth;
 use crate::auth::erased::ErasedUsers;
 use crate::client::Session;
 use crate::delivery::dispatcher::Dispatcher;
@@ -81,14 +82,19 @@ fn user_key(actor: &Actor) -> TenantUser {
 }
 
 impl Presences {
-    pub(crate) fn start(route: &Arc<Route<Dispatcher>>, erased: Arc<ErasedUsers>) -> Arc<Self> {
+    pub(crate) fn start(route: &Arc<Route<Dispatcher>>, auth: &Auth) -> Arc<Self> {
         let Env { node, world, mesh, limits, tasks, .. } = &*route.env;
         let (rechecks, requested) = queue::channel("edge_presence_rechecks", lookup::RECHECKS_MAX);
         let mut hubs = Outgoing::default();
         hubs.set_ring(Ring::new(vec![node.clone()]));
         let state = State {
             devices: Devices::default(),
-            watchers: Watchers::new(world.clone(), Bound::new(limits), rechecks),
+            watchers: Watchers::new(
+                world.clone(),
+                auth.deactivated.clone(),
+                Bound::new(limits),
+                rechecks,
+            ),
             hubs,
             moved: VecDeque::new(),
             ended: EndedSessions::default(),
@@ -102,7 +108,7 @@ impl Presences {
             answered: Notify::new(),
             route: route.clone(),
             hub,
-            erased,
+            erased: auth.erased.clone(),
             started: Instant::now(),
             world: world.clone(),
             region: node.region,
@@ -110,6 +116,8 @@ impl Presences {
         link::start(mesh, node.region, presences.clone(), tasks);
         tasks.spawn_until_stop("presence", presences.clone().publish());
         tasks.spawn_until_stop("presence", presences.clone().run_rechecks(requested));
+        let announcing = presences.clone().announce_deactivations(auth.deactivated.clone());
+        tasks.spawn_until_stop("presence", announcing);
         presences
     }
 

@@ -5,8 +5,9 @@
 //!    nor the egress rules.
 //! 3. Before a refusal is reported, the home decides the command without committing it. An earlier
 //!    acknowledgement, or an error of the home, takes precedence. That also holds for a send to a
-//!    deactivated user, which is refused in every tenant.
+//!    [recipient](recipients) who is out of reach, which is refused in every tenant.
 
+mod recipients;
 mod turns;
 
 use std::hash::{BuildHasher as _, RandomState};
@@ -32,6 +33,7 @@ use crate::delivery::dispatcher::Dispatcher;
 use crate::env::Env;
 use crate::route::{OwnerRequest, unavailable};
 use crate::send_metrics::SendAttempt;
+use recipients::Recipients;
 use turns::{Channels, Turns};
 
 /// The time allowed for the service call, in addition to the tenant's timeout.
@@ -45,6 +47,7 @@ pub(crate) struct SendChecks {
     auth: Arc<Auth>,
     admission: Arc<Admission>,
     dispatcher: Arc<Dispatcher>,
+    recipients: Recipients,
     /// The keys below are hashes, so that an edge outside the zone retains no user IDs.
     hasher: RandomState,
     turns: ExpiringMap<u64, Arc<Turns>>,
@@ -75,6 +78,7 @@ impl SendChecks {
             auth: auth.clone(),
             admission: admission.clone(),
             dispatcher: dispatcher.clone(),
+            recipients: Recipients::new(auth, &dispatcher.route),
             hasher: RandomState::new(),
             turns: ExpiringMap::new(usize::MAX),
             channels: Channels::new(),
@@ -89,11 +93,20 @@ impl SendChecks {
         conversation: &ConversationId,
         command: &UserCommand,
     ) -> bool {
-        let is_for_app = plaintext(command).is_some()
+        self.is_for_app(actor, *conversation, command)
+            || self.recipients.applies(actor, *conversation, command)
+    }
+
+    fn is_for_app(
+        &self,
+        actor: &Actor,
+        conversation: ConversationId,
+        command: &UserCommand,
+    ) -> bool {
+        plaintext(command).is_some()
             && !conversation.is_encrypted()
             && !actor.is_app()
-            && self.env.world.send_check(&actor.tenant).is_some();
-        is_for_app || self.auth.check_recipient(actor, conversation, command).is_err()
+            && self.env.world.send_check(&actor.tenant).is_some()
     }
 
     /// Checks the command of an HTTP request if necessary, and sends it to the home.
@@ -126,8 +139,13 @@ impl SendChecks {
     /// The client's error. This attempt has not been submitted.
     pub(crate) async fn check(&self, candidate: Candidate<'_>) -> Result<Option<Answer>, Refusal> {
         let Candidate { actor, conversation, command, .. } = candidate;
-        if let Err(refusal) = self.auth.check_recipient(actor, &conversation, command) {
+        if self.recipients.applies(actor, conversation, command)
+            && let Err(refusal) = self.recipients.check(actor, conversation).await
+        {
             return self.dry_run(candidate, true).await?.ok_or(refusal).map(Some);
+        }
+        if !self.is_for_app(actor, conversation, command) {
+            return Ok(None);
         }
         let started = Instant::now();
         let is_permitted = self.env.check_users_may(candidate.actor, candidate.command).is_ok();

@@ -125,11 +125,11 @@ pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>,
     let shedding = Arc::<Shedding>::default();
     let erased = Arc::<ErasedUsers>::default();
     let dispatcher = Dispatcher::new(&env, owners, &shedding, erased.clone());
-    let presences = Presences::start(&dispatcher.route, erased.clone());
     let registry = Arc::<Registry>::default();
     let admission = Admission::new(&env, shedding);
     let region = Region::new(&env, &admission, &registry, &regional);
     let auth = Auth::start(&env, &registry, erased, verifier, fetch, dev_login);
+    let presences = Presences::start(&dispatcher.route, &auth);
     let sessions =
         Sessions::new(&env, &auth, &admission, &region, &dispatcher, &presences, registry);
     let listener = Listener::new(&env, &admission, tls, proxies);

@@ -1,5 +1,6 @@
 //! Built-in accounts in three regions. The unit tests of the service cover the passage of time.
 
+mod deactivation;
 mod integrations;
 mod revocation;
 
@@ -442,8 +443,6 @@ async fn a_deactivated_account_is_out_of_reach(here: &Visitor, there: &Visitor, 
         (elsewhere.get(&profile).await["deactivated"] == true).then_some(())
     })
     .await;
-    let suspension = format!("/v1/moderation/suspensions/{}", ned.id);
-    assert_eq!(root.user.status("DELETE", &suspension, Value::Null).await, 409);
 
     assert_eq!(root.deactivate(&ned, false).await, 200);
     assert!(root.user.get(&profile).await["deactivated"].is_null());

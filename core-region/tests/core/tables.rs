@@ -116,15 +116,7 @@ async fn a_copy_of_a_long_list_of_suspensions_receives_only_the_changes() {
     let user = |n: usize| actor("demo", &format!("user-{n}")).user;
     let suspend = async |n| {
         let (user_id, by, reason) = (user(n), user(999), "spam".to_owned());
-        list.suspend(&Suspension {
-            user_id,
-            reason,
-            by,
-            ts_ms: 1,
-            until_ms: None,
-            deactivated: false,
-        })
-        .await
+        list.suspend(&Suspension { user_id, reason, by, ts_ms: 1, until_ms: None }).await
     };
     let barred = async || {
         let barred = Barred::load(&context, &tenant).await.unwrap();
@@ -137,7 +129,7 @@ async fn a_copy_of_a_long_list_of_suspensions_receives_only_the_changes() {
     assert_eq!(barred().await, [true, true, false]);
 
     suspend(300).await.unwrap();
-    list.lift(&user(0)).await.unwrap();
+    list.change(&user(0), |bars| bars.suspension = None).await.unwrap();
     let update = list.part_update(Part::ROOT, known).await.unwrap();
     assert_eq!((update.is_delta, update.entries.len()), (true, 2));
     assert_eq!(barred().await, [false, true, true]);

@@ -149,7 +149,7 @@ impl<'a> Profiles<'a> {
     }
 
     fn payload(&self, user: &UserId, profile: &Profile) -> UserPayload {
-        let deactivated = self.shared.auth.is_deactivated(&self.viewer.tenant, user);
+        let deactivated = self.shared.auth.deactivated.contains(&self.viewer.tenant, user);
         UserPayload { deactivated, ..UserPayload::new(user, profile) }
     }
 }
@@ -221,7 +221,7 @@ async fn find(
     users.retain(|user| {
         !user.is_app()
             && !auth.erased.rejects_user(tenant, user)
-            && !auth.is_deactivated(tenant, user)
+            && !auth.deactivated.contains(tenant, user)
     });
     Ok((users, next))
 }

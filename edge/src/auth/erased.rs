@@ -100,6 +100,18 @@ impl ErasedUsers {
         is_pending || self.contains_user(tenant, user)
     }
 
+    /// Returns whether any user of the tenant awaits their erasure.
+    pub(crate) fn has_pending(&self, tenant: &TenantId) -> bool {
+        self.tenants.read().get(tenant).is_some_and(|it| !it.pending.read().subjects.is_empty())
+    }
+
+    /// Like [`Self::rejects_user`], for a user who is known by their subject.
+    pub(crate) fn rejects_subject(&self, tenant: &TenantId, subject: &Subject) -> bool {
+        self.tenants.read().get(tenant).is_some_and(|erasures| {
+            erasures.pending.read().subjects.contains(subject) || erasures.contains(subject)
+        })
+    }
+
     /// Returns whether the tenant's list has been loaded and is being polled.
     pub(crate) fn is_loaded(&self, tenant: &TenantId) -> bool {
         self.tenants

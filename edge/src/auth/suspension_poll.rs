@@ -111,7 +111,7 @@ impl Source for Suspensions {
     }
 
     fn clear(&self) {
-        self.cached.replace(List::default());
+        self.replace(List::default());
     }
 }
 
@@ -119,6 +119,12 @@ impl Source for Suspensions {
 impl Suspensions {
     fn new(of: Followed, cached: Arc<TenantSuspensions>) -> Self {
         Self { of, cached, is_patient: false }
+    }
+
+    /// Returns whether the new list has any entries.
+    fn replace(&self, list: List) -> bool {
+        self.of.auth.deactivated.replace(&self.of.tenant, list.deactivated());
+        self.cached.replace(list)
     }
 
     /// Fetches the whole list for a waiting request. Returns whether that succeeded.
@@ -134,7 +140,7 @@ impl Suspensions {
         timeout: Duration,
     ) -> Result<(), Refusal> {
         let fetched = fetch(&self.of.auth, service, &self.of.tenant, known, timeout).await?;
-        if fetched.is_some_and(|list| self.cached.replace(list)) {
+        if fetched.is_some_and(|list| self.replace(list)) {
             self.of.sessions().for_each(|session| end_if_suspended(&self.cached, &session));
         }
         Ok(())

@@ -13,8 +13,6 @@ use super::follower::Follower;
 #[derive(Default)]
 pub(super) struct TenantSuspensions {
     list: RwLock<List>,
-    /// The deactivated users of that list.
-    pub(super) deactivated: RwLock<HashSet<UserId>>,
     pub(super) follower: Follower,
 }
 
@@ -41,8 +39,6 @@ impl TenantSuspensions {
     /// Replaces the list. Returns whether the new list has any entries.
     pub(super) fn replace(&self, list: List) -> bool {
         let has_users = !list.users.is_empty();
-        let deactivated = list.users.entries().filter(|(_, it)| it.deactivated);
-        *self.deactivated.write() = deactivated.map(|(user, _)| user.clone()).collect();
         *self.list.write() = list;
         has_users
     }
@@ -59,6 +55,14 @@ impl TenantSuspensions {
 }
 
 impl List {
+    pub(super) fn deactivated(&self) -> HashSet<UserId> {
+        self.users
+            .entries()
+            .filter(|(_, it)| it.deactivated)
+            .map(|(user, _)| user.clone())
+            .collect()
+    }
+
     /// See [`TenantSuspensions::check`].
     pub(super) fn check(
         &self,
@@ -76,6 +80,9 @@ impl List {
         };
         let suspension = self.users.get(user).or_else(by_subject);
         match suspension.filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {
+            Some(Suspension { deactivated: true, .. }) => {
+                Err(Refusal::new(ErrorCode::Forbidden, "this account is deactivated"))
+            }
             Some(Suspension { reason, .. }) => {
                 Err(Refusal::new(ErrorCode::Forbidden, format!("you are suspended: {reason}")))
             }

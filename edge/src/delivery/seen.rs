@@ -9,7 +9,7 @@ use conversation::delivery::cursor::ChangeAt;
 use wire::client::request::SyncAfter;
 use wire::command::{Actor, InboxItem};
 use wire::stream::AsOf;
-use wire::{ConversationId, Durability};
+use wire::{ConversationId, Durability, UserId};
 
 use super::Interest;
 use super::recipient::Recipient;
@@ -90,6 +90,12 @@ impl Interest {
         let seq = entry.watched.seq_for(session.id())?.max(entry.head_seq);
         let ver = entry.watched.head_ver().max(entry.watched.last()?);
         Some(ChangePosition { ver, seq })
+    }
+
+    /// Returns the other member of a watched direct conversation of `user`.
+    pub(crate) fn counterpart(&self, id: &ConversationId, user: &UserId) -> Option<UserId> {
+        let pair = &self.conversations.get(id)?.pair;
+        if pair.contains(user) { pair.iter().find(|it| *it != user).cloned() } else { None }
     }
 
     /// Returns the head that the owner last reported, if it is at or after a position.

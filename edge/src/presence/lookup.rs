@@ -13,6 +13,7 @@ use wire::UserId;
 use wire::command::{Actor, Answer, Query, Refusal};
 
 use super::{Presences, user_key};
+use crate::auth::deactivated::DeactivatedUsers;
 use crate::client::Session;
 use crate::outbox::encoded::Encoded;
 use crate::problem::internal;
@@ -120,6 +121,24 @@ impl Presences {
     async fn recheck(self: Arc<Self>, user: TenantUser) {
         self.refresh(&user).await;
         self.state.lock().watchers.on_rechecked(&user);
+    }
+
+    /// Sends the profile of each account that is deactivated or reactivated to its watchers.
+    pub(super) async fn announce_deactivations(self: Arc<Self>, accounts: Arc<DeactivatedUsers>) {
+        loop {
+            let mut users = accounts.changes().await;
+            users.retain(|user| self.state.lock().watchers.is_watched(user));
+            let announce = |user: TenantUser| self.clone().announce(user);
+            stream::iter(users).for_each_concurrent(RECHECKS_MAX, announce).await;
+        }
+    }
+
+    async fn announce(self: Arc<Self>, user: TenantUser) {
+        // The hub may not have the profile of an offline user.
+        if !self.is_erased(&user) {
+            self.refresh(&user).await;
+            self.state.lock().watchers.resend_profile(&user);
+        }
     }
 
     /// Replaces the settings of a watched user with those in their stream, if its home responds.

@@ -12,8 +12,10 @@ use wire::client::event::PresencePayload;
 use wire::client::person::UserPayload;
 use wire::command::Refusal;
 use wire::limits::PRESENCE_WATCHES;
+use wire::person::Profile;
 use wire::{ErrorCode, UserId};
 
+use crate::auth::deactivated::DeactivatedUsers;
 use crate::client::Session;
 use crate::outbox::Lane;
 use crate::outbox::encoded::Encoded;
@@ -34,6 +36,7 @@ pub(super) struct Watchers {
 /// What is needed to notify a watcher.
 struct Output {
     world: Arc<World>,
+    deactivated: Arc<DeactivatedUsers>,
     bound: Bound,
     /// Requests a read of a user's stream, which ends with [`Watchers::on_rechecked`].
     rechecks: mpsc::Sender<TenantUser>,
@@ -111,10 +114,15 @@ enum Recheck {
 type Frame = Option<(Presence, Encoded)>;
 
 impl Watchers {
-    pub(super) fn new(world: Arc<World>, bound: Bound, rechecks: mpsc::Sender<TenantUser>) -> Self {
+    pub(super) fn new(
+        world: Arc<World>,
+        deactivated: Arc<DeactivatedUsers>,
+        bound: Bound,
+        rechecks: mpsc::Sender<TenantUser>,
+    ) -> Self {
         let (users, sessions) = (HashMap::new(), HashMap::new());
         Self {
-            output: Output { world, bound, rechecks },
+            output: Output { world, deactivated, bound, rechecks },
             users,
             sessions,
             pending: VecDeque::new(),
@@ -306,18 +314,39 @@ impl Watchers {
         // point would reveal the activity of a hidden user.
         let changed_ms = privacy.profile.changed_ms;
         if changed_ms != watched.privacy.profile.changed_ms && changed_ms >= watched.since_ms {
-            let payload = UserPayload::new(&key.1, &privacy.profile);
-            let frame = frame::notice("user.updated", None, payload);
-            let watchers = watched.sessions.iter().filter_map(|number| self.sessions.get(number));
-            for Watcher { session, .. } in watchers {
-                if self.is_sent_profile(session, &key.1, &privacy) {
-                    let queued = Queued { conversation: None, seq: 0, frame: frame.clone() };
-                    session.outbox.push_to(Lane::Receipts, queued, self.output.bound);
-                }
-            }
-            self.replace_profile_event(key, Some(frame));
+            self.send_profile(key, &privacy);
         }
         self.update(key, |watched| watched.privacy = privacy);
+    }
+
+    pub(super) fn is_watched(&self, key: &TenantUser) -> bool {
+        self.users.contains_key(key)
+    }
+
+    /// Sends a user's known profile to their watchers, unless there is none.
+    pub(super) fn resend_profile(&mut self, key: &TenantUser) {
+        let known = self.users.get(key).map(|watched| watched.privacy.clone());
+        if let Some(privacy) = known.filter(|it| it.profile != Profile::default()) {
+            self.send_profile(key, &privacy);
+        }
+    }
+
+    fn send_profile(&mut self, key: &TenantUser, privacy: &Privacy) {
+        let frame = self.profile_event(key, privacy);
+        let numbers = self.users.get(key).into_iter().flat_map(|watched| &watched.sessions);
+        for Watcher { session, .. } in numbers.filter_map(|number| self.sessions.get(number)) {
+            if self.is_sent_profile(session, &key.1, privacy) {
+                let queued = Queued { conversation: None, seq: 0, frame: frame.clone() };
+                session.outbox.push_to(Lane::Receipts, queued, self.output.bound);
+            }
+        }
+        self.replace_profile_event(key, Some(frame));
+    }
+
+    fn profile_event(&self, (tenant, user): &TenantUser, privacy: &Privacy) -> Encoded {
+        let deactivated = self.output.deactivated.contains(tenant, user);
+        let payload = UserPayload { deactivated, ..UserPayload::new(user, &privacy.profile) };
+        frame::notice("user.updated", None, payload)
     }
 
     /// Returns the `user.updated` events of the watched profiles that have changed since a time, or
@@ -330,8 +359,7 @@ impl Watchers {
                 self.users.get(&key).filter(|it| it.presence.is_some())?;
             if privacy.profile.changed_ms > since_ms && self.is_sent_profile(session, user, privacy)
             {
-                let payload = UserPayload::new(user, &privacy.profile);
-                frames.push(frame::notice("user.updated", None, payload));
+                frames.push(self.profile_event(&key, privacy));
             }
         }
         Some(frames)

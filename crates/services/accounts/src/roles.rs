@@ -5,7 +5,7 @@ use boxed_async::boxed_async;
 use futures_util::future::try_join_all;
 use serde_json::json;
 use service::staff::{self, Staff};
-use service::suspensions::{Suspension, Suspensions};
+use service::suspensions::Suspensions;
 use service::{Call, Reply, audit, bad_request, revocations, sanctions};
 use tasks::clock::unix_ms;
 use wire::client::accounts::{AccountEntry, AccountsResponse, PatchAccount};
@@ -48,35 +48,18 @@ impl Accounts<'_> {
         // Admins must not reactivate themselves before their edge has learned of it.
         if let Some(deactivated) = deactivated.filter(|_| admin.actor.user != account.user) {
             admin.confirm(&staff)?;
-            self.set_deactivated(&admin, &account.user, deactivated).await?;
             if deactivated {
+                sanctions::deactivate(self.context, &admin.actor, &account.user).await?;
                 // A reactivation must revive no token.
                 let (subject, scope) = (self.subject(&account.user), AccountScope::Deactivation);
                 let ending = TokenRevocation::for_account(subject, scope, unix_ms());
                 revocation = Some(revocations::issue(self.context, self.tenant, ending).await?);
+            } else {
+                sanctions::reactivate(self.context, &admin.actor, &account.user).await?;
             }
         }
         let entry = self.entry(&account, &staff).await?;
         Ok(Reply::json(200, &entry).header(REVOCATION_HEADER, json!(revocation)))
-    }
-
-    async fn set_deactivated(
-        &self,
-        admin: &Admin,
-        user: &UserId,
-        deactivated: bool,
-    ) -> Result<(), Refusal> {
-        if deactivated {
-            let by = admin.actor.user.clone();
-            let suspension = Suspension::deactivation(user.clone(), by, unix_ms());
-            return sanctions::impose(self.context, &admin.actor, &suspension).await;
-        }
-        // A moderator's suspension stays.
-        let suspension = Suspensions::new(self.context, self.tenant).find(user, unix_ms()).await?;
-        if suspension.is_none_or(|it| it.deactivated) {
-            sanctions::lift(self.context, &admin.actor, user).await?;
-        }
-        Ok(())
     }
 
     async fn set_roles(
@@ -127,7 +110,7 @@ impl Accounts<'_> {
             user_id: account.user.to_string(),
             username: account.username.clone(),
             roles: staff.roles_of(&account.user),
-            deactivated: suspensions.is_deactivated(&account.user).await?,
+            deactivated: suspensions.find(&account.user).await?.deactivation.is_some(),
             reset_paused: self.is_reset_paused(account).await?,
         })
     }

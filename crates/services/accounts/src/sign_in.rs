@@ -233,6 +233,9 @@ impl Accounts<'_> {
                     format!("you are suspended: {reason}"),
                 ));
             }
+            Some(Bar::Deactivated) => {
+                return Err(Refusal::new(ErrorCode::Forbidden, "this account is deactivated"));
+            }
             Some(Bar::Erased) => {
                 return Err(Refusal::new(ErrorCode::Erased, "this user has been erased"));
             }

@@ -76,10 +76,20 @@ pub enum Decision {
     Suspension {
         user: Person,
         until_ms: Option<u64>,
+        /// Release 0.3.0 recorded a deactivation like this. It replaced any suspension.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         deactivated: bool,
     },
     Reinstatement {
+        user: Person,
+        /// False in the records of release 0.3.0, which also stand for reactivations.
+        #[serde(default)]
+        keeps_deactivation: bool,
+    },
+    Deactivation {
+        user: Person,
+    },
+    Reactivation {
         user: Person,
     },
     Revocation(Revocation),
@@ -250,7 +260,9 @@ impl Decision {
             Self::Release { .. } => "releases",
             Self::Retention { .. } => "retention_policies",
             Self::Expiry { .. } => "expiries",
-            Self::Suspension { .. } => "suspensions",
+            Self::Suspension { deactivated: false, .. } => "suspensions",
+            Self::Suspension { .. } | Self::Deactivation { .. } => "deactivations",
+            Self::Reactivation { .. } => "reactivations",
             Self::Reinstatement { .. } => "reinstatements",
             Self::Revocation(Revocation::Bot(_)) => "bot_revocations",
             Self::Revocation(Revocation::Hook { .. }) => "hook_revocations",

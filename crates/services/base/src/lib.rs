@@ -10,8 +10,8 @@
 //! | [`journal`] | a list of entries that spans several tables |
 //! | [`audit`] | a tenant's audit log |
 //! | [`decisions`] | the decisions that a restore must not undo |
-//! | [`suspensions`] | the list of suspended users, whom edges reject |
-//! | [`sanctions`] | imposes and lifts a suspension |
+//! | [`suspensions`] | the list of suspended and deactivated users, whom edges reject |
+//! | [`sanctions`] | imposes and lifts a suspension or a deactivation |
 //! | [`bots`] | the creators of a tenant's bots |
 //! | [`staff`] | the tenant roles of built-in accounts, and the protection of the last admin |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |

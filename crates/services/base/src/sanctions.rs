@@ -1,5 +1,5 @@
-//! Imposes and lifts [suspensions](crate::suspensions), with their records for the audit log and for a
-//! restore. Every step is idempotent, so a request that has failed can be repeated.
+//! Imposes and lifts [suspensions and deactivations](crate::suspensions), with their records for the
+//! audit log and for a restore. Every step is idempotent, so a request that has failed can be repeated.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use wire::command::{Actor, Refusal};
 use crate::context::ServiceContext;
 use crate::decisions::{self, Decision, Person};
 use crate::succession::Succession;
-use crate::suspensions::{Suspension, Suspensions};
+use crate::suspensions::{Deactivation, Suspension, Suspensions};
 use crate::{audit, staff};
 
 /// The time that a suspension's response waits for the user's groups to get another owner.
@@ -25,19 +25,16 @@ pub async fn impose(
     actor: &Actor,
     suspension: &Suspension,
 ) -> Result<(), Refusal> {
-    let &Suspension { ref user_id, ref reason, ts_ms, until_ms, deactivated, .. } = suspension;
+    let &Suspension { ref user_id, ref reason, ts_ms, until_ms, .. } = suspension;
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspensions = Suspensions::new(context, &actor.tenant);
     let suspend = suspensions.suspend(suspension);
     let suspend = Box::pin(audit::perform(context, actor, "user.suspend", detail, suspend));
     staff::unless_last_admin(context, &actor.tenant, user_id, suspend).await?;
     let user = person(context, actor, user_id)?;
-    let decision = Decision::Suspension { user, until_ms, deactivated };
+    let decision = Decision::Suspension { user, until_ms, deactivated: false };
     decisions::record(context, &actor.tenant, ts_ms, decision).await?;
-    // The suspension is in force, and must not appear to fail because one group is unavailable.
-    // The moderation service completes what this attempt leaves undone.
-    let succession = Succession::new(context, &actor.tenant, user_id);
-    _ = tokio::time::timeout(SUCCESSION_WAIT, succession.appoint_all()).await;
+    pass_on_groups(context, actor, user_id).await;
     Ok(())
 }
 
@@ -45,10 +42,51 @@ pub async fn impose(
 #[boxed_async]
 pub async fn lift(context: &ServiceContext, actor: &Actor, user: &UserId) -> Result<(), Refusal> {
     let suspensions = Suspensions::new(context, &actor.tenant);
-    let detail = json!({"user_id": user});
-    audit::perform(context, actor, "user.reinstate", detail, suspensions.lift(user)).await?;
-    let decision = Decision::Reinstatement { user: person(context, actor, user)? };
+    let lift = suspensions.change(user, |bars| bars.suspension = None);
+    audit::perform(context, actor, "user.reinstate", json!({"user_id": user}), lift).await?;
+    let user = person(context, actor, user)?;
+    let decision = Decision::Reinstatement { user, keeps_deactivation: true };
     decisions::record(context, &actor.tenant, unix_ms(), decision).await
+}
+
+/// Deactivates an account. Returns `conflict` for the last admin.
+#[boxed_async]
+pub async fn deactivate(
+    context: &ServiceContext,
+    admin: &Actor,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let deactivation = Deactivation { by: admin.user.clone(), ts_ms: unix_ms() };
+    let suspensions = Suspensions::new(context, &admin.tenant);
+    let store = suspensions.change(user, |bars| bars.deactivation = Some(deactivation.clone()));
+    let detail = json!({"user_id": user});
+    let store = Box::pin(audit::perform(context, admin, "account.deactivate", detail, store));
+    staff::unless_last_admin(context, &admin.tenant, user, store).await?;
+    let decision = Decision::Deactivation { user: person(context, admin, user)? };
+    decisions::record(context, &admin.tenant, deactivation.ts_ms, decision).await?;
+    pass_on_groups(context, admin, user).await;
+    Ok(())
+}
+
+/// Ends the deactivation of an account, if it has one.
+#[boxed_async]
+pub async fn reactivate(
+    context: &ServiceContext,
+    admin: &Actor,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let suspensions = Suspensions::new(context, &admin.tenant);
+    let store = suspensions.change(user, |bars| bars.deactivation = None);
+    audit::perform(context, admin, "account.reactivate", json!({"user_id": user}), store).await?;
+    let decision = Decision::Reactivation { user: person(context, admin, user)? };
+    decisions::record(context, &admin.tenant, unix_ms(), decision).await
+}
+
+/// The user is out, which must not appear to fail because one group is unavailable. The moderation
+/// service completes what this attempt leaves undone.
+async fn pass_on_groups(context: &ServiceContext, actor: &Actor, user: &UserId) {
+    let succession = Succession::new(context, &actor.tenant, user);
+    _ = tokio::time::timeout(SUCCESSION_WAIT, succession.appoint_all()).await;
 }
 
 fn person(context: &ServiceContext, actor: &Actor, user: &UserId) -> Result<Person, Refusal> {

@@ -50,6 +50,7 @@ pub enum Bar {
     Suspended {
         reason: String,
     },
+    Deactivated,
     /// The user is erased, or awaits their erasure.
     Erased,
 }
@@ -175,8 +176,8 @@ pub async fn bar_of(
     };
     let actor = Actor { tenant: tenant.clone(), user: user.clone(), device: None };
     let suspensions = Suspensions::new(context, tenant);
-    let (suspension, erasing, answer) = tokio::join!(
-        suspensions.find(user, unix_ms()),
+    let (bars, erasing, answer) = tokio::join!(
+        suspensions.find(user),
         Targets::load(context, tenant),
         context.query(stream, Some(actor), Query::ConversationCount),
     );
@@ -185,7 +186,12 @@ pub async fn bar_of(
         return Ok(Some(Bar::Erased));
     }
     answer?;
-    Ok(suspension?.map(|it| Bar::Suspended { reason: it.reason }))
+    let bars = bars?;
+    if bars.deactivation.is_some() {
+        return Ok(Some(Bar::Deactivated));
+    }
+    let suspension = bars.suspension.filter(|it| it.is_in_force(unix_ms()));
+    Ok(suspension.map(|it| Bar::Suspended { reason: it.reason }))
 }
 
 /// Runs `bar`, which suspends or erases the user, or returns `conflict` for the last admin.

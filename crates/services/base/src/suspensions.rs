@@ -1,5 +1,7 @@
-//! A tenant's suspended users, whom edges reject. Edges poll the list through the moderation
-//! service. The deactivation of an account is a suspension that only a tenant admin can lift.
+//! A tenant's suspended and deactivated users, whom edges reject. Edges poll the list through the
+//! moderation service.
+
+mod bars;
 
 use std::collections::HashSet;
 
@@ -16,8 +18,9 @@ use crate::call::Reply;
 use crate::context::ServiceContext;
 use crate::erasure_grace::Targets;
 use crate::table::Table;
+pub use bars::{Bars, Deactivation};
 
-/// The name of the table. Each user has one entry with a [`Suspension`].
+/// The name of the table. Each user has one entry with their [`Bars`].
 pub const TABLE: &str = "suspensions";
 const USER_PREFIX: &str = "user/";
 const VERSION_KEY: &str = "version";
@@ -38,19 +41,9 @@ pub struct Suspension {
     /// When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
-    /// True if a tenant admin has deactivated the account.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub deactivated: bool,
 }
 
 impl Suspension {
-    /// Returns the suspension of a deactivated account.
-    #[must_use]
-    pub fn deactivation(user_id: UserId, by: UserId, ts_ms: u64) -> Self {
-        let reason = "this account is deactivated".to_owned();
-        Self { user_id, reason, by, ts_ms, until_ms: None, deactivated: true }
-    }
-
     /// Returns the reserved id under which a restore suspends a user whom its backup does not know.
     #[must_use]
     pub fn placeholder(subject: &Subject) -> UserId {
@@ -64,21 +57,25 @@ impl Suspension {
         named.unwrap_or_else(|| Subject::of(tenant, user))
     }
 
-    /// Returns the response to an edge's poll, which omits the moderators.
-    #[must_use]
-    pub fn poll_reply(version: u64, update: PartUpdate<UserId, Self>) -> Reply {
-        let shown = |it: Self| json!({"reason": it.reason, "until_ms": it.until_ms, "deactivated": it.deactivated});
-        Reply::json(200, &(version, update.map(|user| user, shown)))
-    }
-
     #[must_use]
     pub fn is_in_force(&self, now_ms: u64) -> bool {
         self.until_ms.is_none_or(|until_ms| now_ms < until_ms)
     }
 }
 
-/// The users for whom services must not act, because they are suspended or await their erasure, and
-/// the conversations that await theirs.
+/// Returns the response to an edge's poll, which omits the moderators.
+#[must_use]
+pub fn poll_reply(version: u64, update: PartUpdate<UserId, Bars>) -> Reply {
+    let shown = |it: Bars| {
+        let (until_ms, deactivated) = (it.until_ms(), it.deactivation.is_some());
+        let reason = it.suspension.map(|it| it.reason).unwrap_or_default();
+        json!({"reason": reason, "until_ms": until_ms, "deactivated": deactivated})
+    };
+    Reply::json(200, &(version, update.map(|user| user, shown)))
+}
+
+/// The users for whom services must not act, because they are suspended, are deactivated or await
+/// their erasure, and the conversations that await theirs.
 #[derive(Default)]
 pub struct Barred {
     /// Whether the whole tenant awaits its erasure.
@@ -141,7 +138,7 @@ async fn suspended_subjects(
         let update = suspensions.part_update(part, known).await?;
         // A user and their placeholder have separate entries, but the same subject.
         let key = |user| Subject::of(tenant, &user);
-        let value = |it: Suspension| (Suspension::subject_of(tenant, &it.user_id), it.until_ms);
+        let value = |it: Bars| (Suspension::subject_of(tenant, &it.user_id), it.until_ms());
         Ok::<_, Refusal>(update.map(key, value))
     };
     let old = context.suspended.lock().get(tenant).cloned().unwrap_or_default();
@@ -173,56 +170,48 @@ impl Suspensions {
     }
 
     pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {
-        self.replace(&suspension.user_id, Some(suspension)).await
+        self.change(&suspension.user_id, |bars| bars.suspension = Some(suspension.clone())).await
     }
 
-    pub async fn lift(&self, user: &UserId) -> Result<(), Refusal> {
-        self.replace(user, None).await
-    }
-
-    /// Removes an erased user's suspension, and their id from those that they imposed.
-    pub async fn forget(&self, user: &UserId) -> Result<(), Refusal> {
-        let anonymize = |stored: Option<Suspension>| {
-            Ok(stored.map(|it| {
-                if it.by == *user { Suspension { by: UserId::erased(), ..it } } else { it }
-            }))
+    /// Changes a user's entry atomically. It replaces that of their placeholder.
+    pub async fn change(&self, user: &UserId, edit: impl Fn(&mut Bars)) -> Result<(), Refusal> {
+        let placeholder = self.placeholder_of(user);
+        let adopted = self.table.get::<Bars>(&key(&placeholder)).await?;
+        let edit = |bars: &mut Bars| {
+            adopted.iter().for_each(|it| bars.adopt(it.clone()));
+            edit(bars);
         };
-        let all = self.table.list::<Suspension>(USER_PREFIX).await?;
-        for (key, suspension) in all {
-            if suspension.user_id == *user || suspension.user_id == self.placeholder_of(user) {
-                self.lift(user).await?;
-            } else if suspension.by == *user {
-                let table = self.table.expiring(suspension.until_ms);
-                Box::pin(table.update(&key, anonymize)).await?;
+        Box::pin(self.update(user, edit)).await?;
+        if adopted.is_some() {
+            Box::pin(self.table.update::<Bars>(&key(&placeholder), |_| Ok(None))).await?;
+        }
+        self.table.put(VERSION_KEY, &rand::random::<u64>()).await
+    }
+
+    /// Removes an erased user's entry, and their id from the states that they imposed.
+    pub async fn forget(&self, user: &UserId) -> Result<(), Refusal> {
+        for bars in self.list().await? {
+            if bars.user_id == *user || bars.user_id == self.placeholder_of(user) {
+                self.change(user, |bars| *bars = Bars::none(user.clone())).await?;
+            } else if bars.imposers(0).any(|by| by == user) {
+                Box::pin(self.update(&bars.user_id, |bars| bars.anonymize(user))).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns a user's suspension if it is in force.
-    pub async fn find(&self, user: &UserId, now_ms: u64) -> Result<Option<Suspension>, Refusal> {
-        let stored = self.table.get::<Suspension>(&format!("{USER_PREFIX}{user}")).await?;
-        Ok(stored.filter(|it| it.is_in_force(now_ms)))
+    pub async fn find(&self, user: &UserId) -> Result<Bars, Refusal> {
+        Ok(self.table.get(&key(user)).await?.unwrap_or_else(|| Bars::none(user.clone())))
     }
 
-    pub async fn is_deactivated(&self, user: &UserId) -> Result<bool, Refusal> {
-        Ok(user.is_account() && self.find(user, 0).await?.is_some_and(|it| it.deactivated))
-    }
-
-    /// Returns all suspensions, including some that have ended.
-    pub async fn list(&self) -> Result<Vec<Suspension>, Refusal> {
+    pub async fn list(&self) -> Result<Vec<Bars>, Refusal> {
         Ok(self.table.list(USER_PREFIX).await?.into_iter().map(|(_, it)| it).collect())
     }
 
-    /// Returns a page of the suspensions after a user, in the order of the ids. Some may have ended.
-    pub async fn page(
-        &self,
-        after: Option<&UserId>,
-        limit: u16,
-    ) -> Result<Vec<Suspension>, Refusal> {
-        let after = after.map(|user| format!("{USER_PREFIX}{user}"));
-        let page = self.table.page(USER_PREFIX, after.as_deref(), limit).await?;
-        Ok(page.into_iter().map(|(_, suspension)| suspension).collect())
+    /// Returns a page of the entries after a user, in the order of the ids.
+    pub async fn page(&self, after: Option<&UserId>, limit: u16) -> Result<Vec<Bars>, Refusal> {
+        let page = self.table.page(USER_PREFIX, after.map(key).as_deref(), limit).await?;
+        Ok(page.into_iter().map(|(_, bars)| bars).collect())
     }
 
     /// Returns the update for a copy of one part of the list. Some suspensions may have ended.
@@ -230,7 +219,7 @@ impl Suspensions {
         &self,
         part: Part,
         known: Option<StreamPosition>,
-    ) -> Result<PartUpdate<UserId, Suspension>, Refusal> {
+    ) -> Result<PartUpdate<UserId, Bars>, Refusal> {
         self.table.part_update(part, USER_PREFIX, known).await
     }
 
@@ -244,12 +233,25 @@ impl Suspensions {
         Suspension::placeholder(&Subject::of(&self.tenant, user))
     }
 
-    async fn replace(&self, user: &UserId, new: Option<&Suspension>) -> Result<(), Refusal> {
-        let key = format!("{USER_PREFIX}{user}");
-        let table = self.table.expiring(new.and_then(|it| it.until_ms));
-        Box::pin(table.update::<Suspension>(&key, |_| Ok(new.cloned()))).await?;
-        let placeholder = format!("{USER_PREFIX}{}", self.placeholder_of(user));
-        Box::pin(self.table.update::<Suspension>(&placeholder, |_| Ok(None))).await?;
-        self.table.put(VERSION_KEY, &rand::random::<u64>()).await
+    /// The entry's expiry has to be chosen before its value is known. A wrong choice writes nothing.
+    async fn update(&self, user: &UserId, edit: impl Fn(&mut Bars)) -> Result<(), Refusal> {
+        let mut needed_ms = None;
+        loop {
+            let chosen_ms = needed_ms;
+            let change = |stored: Option<Bars>| {
+                let mut bars = stored.clone().unwrap_or_else(|| Bars::none(user.clone()));
+                edit(&mut bars);
+                needed_ms = bars.until_ms();
+                Ok(if needed_ms == chosen_ms { (!bars.is_empty()).then_some(bars) } else { stored })
+            };
+            self.table.expiring(chosen_ms).update(&key(user), change).await?;
+            if needed_ms == chosen_ms {
+                return Ok(());
+            }
+        }
     }
+}
+
+fn key(user: &UserId) -> String {
+    format!("{USER_PREFIX}{user}")
 }

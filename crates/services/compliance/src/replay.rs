@@ -260,6 +260,7 @@ impl Replay<'_> {
             matches!(
                 it.decision,
                 Decision::Suspension { .. }
+                    | Decision::Deactivation { .. }
                     | Decision::TokenRevocation(_)
                     | Decision::Account { .. }
             )

@@ -155,9 +155,10 @@ impl Api {
             return Err(bad_request(format!("limit: must be from 1 to {SUSPENSIONS_PAGE_MAX}")));
         }
         let list = Suspensions::new(&self.context, &call.head.tenant);
-        let mut suspensions = list.page(cursor.as_ref(), limit).await?;
-        let next = suspensions.get(usize::from(limit) - 1).map(|last| last.user_id.to_string());
-        suspensions.retain(|it| it.is_in_force(unix_ms()));
+        let page = list.page(cursor.as_ref(), limit).await?;
+        let next = page.get(usize::from(limit) - 1).map(|last| last.user_id.to_string());
+        let suspensions = page.into_iter().filter_map(|bars| bars.suspension);
+        let suspensions = suspensions.filter(|it| it.is_in_force(unix_ms())).collect();
         Ok(Reply::json(200, &SuspensionList { suspensions, next }))
     }
 

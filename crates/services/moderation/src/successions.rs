@@ -9,7 +9,7 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use conversation::log::LogFrame;
 use service::succession::{Departure, Succession, remove_deleted_bots};
-use service::suspensions::{self, Suspension};
+use service::suspensions::{self, Bars};
 use service::{Consumer, ConsumerContext, ConsumerError, Done, ServiceContext};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
@@ -90,11 +90,11 @@ impl Cause {
             return ends_freeze.then_some(Self::Unfreeze(change.conversation));
         }
         let stored = change.event.stored().filter(|it| it.table == suspensions::TABLE)?;
-        let suspension: Suspension = serde_json::from_slice(stored.value.as_ref()?).ok()?;
+        let bars: Bars = serde_json::from_slice(stored.value.as_ref()?).ok()?;
         // An entry without a moderator was rewritten by an erasure, or by a restore, which also
         // repeats the original choice of the successor.
-        let is_due = !suspension.by.is_erased() && suspension.is_in_force(unix_ms());
-        is_due.then(|| Self::Suspension(stored.tenant.clone(), suspension.user_id))
+        let is_due = bars.imposers(unix_ms()).any(|by| !by.is_erased());
+        is_due.then(|| Self::Suspension(stored.tenant.clone(), bars.user_id))
     }
 
     #[boxed_async]

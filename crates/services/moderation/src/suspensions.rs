@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use serde::Deserialize;
-use service::suspensions::{PartUpdate, Suspension, Suspensions};
+use service::suspensions::{PartUpdate, Suspension, Suspensions, poll_reply};
 use service::{Call, Reply, ServiceContext, sanctions};
 use tasks::clock::unix_ms;
 use wire::change::StreamPosition;
@@ -30,11 +30,11 @@ pub(crate) async fn suspend(
     user_id: UserId,
     SuspendUser { reason, duration_s }: SuspendUser,
 ) -> Result<Suspension, Refusal> {
-    check_target(context, moderator, &user_id).await?;
+    check_target(moderator, &user_id)?;
     check_reason(&reason)?;
     let (by, ts_ms) = (moderator.user.clone(), unix_ms());
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
-    let suspension = Suspension { user_id, reason, by, ts_ms, until_ms, deactivated: false };
+    let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
     sanctions::impose(context, moderator, &suspension).await?;
     Ok(suspension)
 }
@@ -44,17 +44,13 @@ pub(crate) async fn lift(
     moderator: &Actor,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    check_target(context, moderator, user).await?;
+    check_target(moderator, user)?;
     sanctions::lift(context, moderator, user).await
 }
 
-/// Rejects an action on `app:`, on a deactivated account or on the moderator's own. Moderators could
-/// otherwise lift their own suspension before their edge enforces it.
-async fn check_target(
-    context: &ServiceContext,
-    moderator: &Actor,
-    user: &UserId,
-) -> Result<(), Refusal> {
+/// Rejects an action on `app:` or on the moderator's own account. Moderators could otherwise lift
+/// their own suspension before their edge enforces it.
+fn check_target(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
     if user.has_app_prefix() {
         return Err(service::bad_request("the application's backend cannot be suspended"));
     }
@@ -63,10 +59,6 @@ async fn check_target(
             ErrorCode::Forbidden,
             "moderators cannot change their own suspension",
         ));
-    }
-    if Suspensions::new(context, &moderator.tenant).is_deactivated(user).await? {
-        let message = "this account is deactivated; a tenant admin can reactivate it";
-        return Err(Refusal::new(ErrorCode::Conflict, message));
     }
     Ok(())
 }
@@ -98,5 +90,5 @@ pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, 
         let position = epoch.map(Epoch).zip(ver).map(|(epoch, ver)| StreamPosition { epoch, ver });
         suspensions.part_update(part, position).await?
     };
-    Ok(Suspension::poll_reply(version, update))
+    Ok(poll_reply(version, update))
 }

@@ -9,6 +9,7 @@ import { edgeUrls } from "../identity/config.ts";
 import { newDeviceId } from "../identity/device.ts";
 import { Database } from "../storage/database.ts";
 import { readStored, writeStored } from "../storage/local.ts";
+import { isolate, t } from "../text/language.ts";
 import { type Listener, Tabs } from "./tabs.ts";
 
 /** Kept short, because the user is waiting to be signed out. */
@@ -27,10 +28,13 @@ export const observers: ((exchange: Exchange) => Promise<void>)[] = [];
 export const state = signal<State>({ phase: "connecting", behind: false, storeFailed: false });
 export const isSigningOut = signal(false);
 export const online = computed(() => state.value.phase === "online");
-/** The moderator's reason, while the user is suspended. */
-export const suspension = computed(
-  () => /you are suspended: (.*)/.exec(state.value.error?.message ?? "")?.[1],
-);
+/** Explains that the user is suspended or deactivated, while they are. */
+export const lockout = computed(() => {
+  const message = state.value.error?.message ?? "";
+  const reason = /you are suspended: (.*)/.exec(message)?.[1];
+  if (reason) return t.suspended(isolate(reason));
+  return message.includes("this account is deactivated") ? t.deactivatedSelf : undefined;
+});
 
 export function openSession(signedIn: Account, listener: Listener): void {
   account = signedIn;

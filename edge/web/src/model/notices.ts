@@ -136,7 +136,9 @@ export function errorText(error: unknown, texts: Record<string, string> = {}): s
   // Bans and mutes have no error code of their own.
   if (code === "forbidden" && message.includes("you are muted")) return t.youAreMuted;
   if (code === "forbidden" && message.includes("banned from")) return t.bannedHere;
-  if (code === "forbidden" && message.includes("recipient's account")) return t.deactivatedPerson;
+  if (code === "forbidden" && /recipient's account|has a deactivated account/.test(message))
+    return t.deactivatedPerson;
+  if (code === "forbidden" && message.endsWith("has been erased")) return t.signInNotices.erased;
   if (code === "forbidden" && message.includes("is deactivated")) return t.deactivatedSelf;
   if (code === "rejected" && message === "location_not_removable") return t.locationNotRemovable;
   return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;

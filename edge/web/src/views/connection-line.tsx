@@ -2,7 +2,7 @@
 // persist.
 
 import { useEffect, useMemo, useState } from "preact/hooks";
-import { account, online, state, suspension, tabs } from "../connection/session.ts";
+import { account, lockout, online, state, tabs } from "../connection/session.ts";
 import { signInExpired } from "../identity/account.ts";
 import { isSingleRegion } from "../identity/config.ts";
 import { toastOnError } from "../model/notices.ts";
@@ -81,7 +81,7 @@ function connectedText(region: string): string {
 
 function problemText(): string {
   const { phase, moving } = state.value;
-  if (suspension.value) return t.suspended(isolate(suspension.value));
+  if (lockout.value) return lockout.value;
   if (moving && phase !== "offline")
     return moving.region ? t.movingTo(isolate(moving.region)) : t.moving;
   return {

@@ -78,7 +78,7 @@ fn departures(
 fn departing(decision: &Decision) -> Option<Subject> {
     if let Decision::Account { subject, scope: AccountScope::Roles(roles), .. } = decision {
         (!staff::is_admin(roles)).then(|| subject.clone())
-    } else if let Decision::Suspension { user, .. } = decision {
+    } else if let Decision::Suspension { user, .. } | Decision::Deactivation { user } = decision {
         Some(user.subject.clone())
     } else if let Decision::Erasure { erasure_id, .. } = decision {
         erased_subject(erasure_id)

@@ -15,7 +15,7 @@ use futures_util::FutureExt as _;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use service::suspensions::{self, Suspension};
+use service::suspensions::{self, Bars};
 use service::{
     Call, Forget, Forgotten, Handler, Reply, ServiceContext, administration, erasure_grace,
 };
@@ -160,10 +160,10 @@ impl StoredLists {
 
     async fn suspensions(&self, tenant: &TenantId, part: Part) -> Result<Reply, Refusal> {
         let Snapshot { values, is_split, .. } =
-            self.read::<Suspension>(tenant, suspensions::TABLE, part).await?;
+            self.read::<Bars>(tenant, suspensions::TABLE, part).await?;
         let entries = values.into_iter().map(|it| (it.user_id.clone(), it));
         // With this version, the edge replaces the list once it reaches the moderation service.
-        Ok(Suspension::poll_reply(0, suspensions::PartUpdate::whole(entries, is_split)))
+        Ok(suspensions::poll_reply(0, suspensions::PartUpdate::whole(entries, is_split)))
     }
 
     /// Reads a part of a table without its owner, and skips the values of other types.

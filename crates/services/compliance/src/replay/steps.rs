@@ -14,9 +14,6 @@ use crate::erasure::{self, Grace};
 use crate::erasure_queue::{ErasureId, Request};
 use crate::{holds, retention};
 
-/// The ledger has no free text about a user.
-const SUSPENSION_REASON: &str = "the reason was lost in a restore from a backup";
-
 #[boxed_async]
 impl Replay<'_> {
     pub(super) async fn apply(&self, entry: &Entry) -> Result<(), Refusal> {
@@ -59,13 +56,10 @@ impl Replay<'_> {
                     tracing::warn!(%tenant, %error, "a restored tenant waits for an expiry; check that all regions run");
                 })
             }
-            Decision::Suspension { user, until_ms, deactivated } => {
-                self.suspend(&user, ts_ms, until_ms, deactivated).await
-            }
-            Decision::Reinstatement { user } => match self.suspension_of(&user).await? {
-                Some(it) if it.ts_ms <= ts_ms => self.suspensions().lift(&it.user_id).await,
-                Some(_) | None => Ok(()),
-            },
+            Decision::Suspension { user, .. }
+            | Decision::Reinstatement { user, .. }
+            | Decision::Deactivation { user }
+            | Decision::Reactivation { user } => self.change_bars(&user, entry).await,
             Decision::Revocation(Revocation::BotTakeover { admin, .. }) => {
                 let admin = self.resolve(&admin).await?.map(|user| self.actor(user));
                 self.delegate("hooks", admin, entry).await
@@ -118,36 +112,17 @@ impl Replay<'_> {
         service::revocations::add(&self.shared.context, self.tenant, &revocation).await
     }
 
-    async fn suspend(
-        &self,
-        user: &Person,
-        ts_ms: u64,
-        until_ms: Option<u64>,
-        deactivated: bool,
-    ) -> Result<(), Refusal> {
-        let user_id = match self.suspension_of(user).await? {
-            Some(known) if known.ts_ms >= ts_ms => return Ok(()),
-            Some(known) => Some(known.user_id),
+    async fn change_bars(&self, user: &Person, entry: &Entry) -> Result<(), Refusal> {
+        let suspensions = Suspensions::new(&self.shared.context, self.tenant);
+        let mut listed = suspensions.list().await?.into_iter().map(|bars| bars.user_id);
+        let known = listed.find(|it| Suspension::subject_of(self.tenant, it) == user.subject);
+        let user_id = match known {
+            Some(known) => Some(known),
             None if self.is_erased(user).await? => return Ok(()),
             None => self.resolve(user).await?,
         };
         let user_id = user_id.unwrap_or_else(|| Suspension::placeholder(&user.subject));
-        let (reason, by) = (SUSPENSION_REASON.to_owned(), UserId::erased());
-        let suspension = if deactivated {
-            Suspension::deactivation(user_id, by, ts_ms)
-        } else {
-            Suspension { user_id, reason, by, ts_ms, until_ms, deactivated }
-        };
-        self.suspensions().suspend(&suspension).await
-    }
-
-    async fn suspension_of(&self, user: &Person) -> Result<Option<Suspension>, Refusal> {
-        let mut all = self.suspensions().list().await?.into_iter();
-        Ok(all.find(|it| Suspension::subject_of(self.tenant, &it.user_id) == user.subject))
-    }
-
-    fn suspensions(&self) -> Suspensions {
-        Suspensions::new(&self.shared.context, self.tenant)
+        suspensions.change(&user_id, |bars| bars.repeat(&entry.decision, entry.ts_ms)).await
     }
 
     /// Passes an entry to the service that recorded it. Returns `not_found` if that is disabled.

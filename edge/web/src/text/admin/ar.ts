@@ -183,6 +183,8 @@ export const ar = {
     "user.sign_out": "سجّل {by} خروج كل أجهزة {target}.",
     "user.suspend": "أوقف {by} حساب {target}.",
     "user.reinstate": "رفع {by} الإيقاف عن {target}.",
+    "account.deactivate": "عطّل {by} حساب {target}.",
+    "account.reactivate": "أعاد {by} تفعيل حساب {target}.",
     "group.administer": "عدّل {by} المجموعة {group}.",
     "group.add": "أضاف {by} المستخدم {target} إلى {group}.",
     "group.remove": "أزال {by} المستخدم {target} من {group}.",

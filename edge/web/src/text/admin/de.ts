@@ -188,6 +188,8 @@ export const de = {
     "user.sign_out": "{by} hat alle Geräte von {target} abgemeldet.",
     "user.suspend": "{by} hat {target} gesperrt.",
     "user.reinstate": "{by} hat {target} entsperrt.",
+    "account.deactivate": "{by} hat {target} deaktiviert.",
+    "account.reactivate": "{by} hat {target} wieder aktiviert.",
     "group.administer": "{by} hat {group} geändert.",
     "group.add": "{by} hat {target} zu {group} hinzugefügt.",
     "group.remove": "{by} hat {target} aus {group} entfernt.",

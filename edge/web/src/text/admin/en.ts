@@ -187,6 +187,8 @@ export const en = {
     "user.sign_out": "{by} signed out all devices of {target}.",
     "user.suspend": "{by} suspended {target}.",
     "user.reinstate": "{by} reinstated {target}.",
+    "account.deactivate": "{by} deactivated {target}.",
+    "account.reactivate": "{by} reactivated {target}.",
     "group.administer": "{by} changed {group}.",
     "group.add": "{by} added {target} to {group}.",
     "group.remove": "{by} removed {target} from {group}.",

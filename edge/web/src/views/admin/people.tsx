@@ -61,7 +61,7 @@ function List({ query, accounts, suspensions, onChange }: Props) {
   const users = [...new Set([...items, ...unlisted.slice(0, unlistedMax)])];
   const describe = (user: string) => {
     const account = accounts.find(({ user_id }) => user_id === user);
-    const suspension = suspensions.find((it) => it.user_id === user && !it.deactivated);
+    const suspension = suspensions.find((it) => it.user_id === user);
     const name = account && !profile(user)?.display_name ? account.username : nameOf(user);
     return { user, name, account, suspension };
   };

@@ -119,7 +119,6 @@ function actionsOn(props: Props): Action[] {
     suspension && { icon: "check", label: ta.reinstate, run: () => toastOnError(reinstate()) },
     hasFeature("moderation") &&
       !suspension &&
-      !account?.deactivated &&
       user !== me && { icon: "block", label: ta.suspend, run: () => show(<Suspend {...props} />) },
     hasFeature("compliance") &&
       user !== me && {

@@ -3,7 +3,7 @@
 import type { OutboxEntry } from "@hearth/client";
 import type { Timeline } from "@hearth/client/state";
 import { useEffect, useLayoutEffect, useMemo } from "preact/hooks";
-import { state, suspension, tabs } from "../../connection/session.ts";
+import { lockout, state, tabs } from "../../connection/session.ts";
 import { isCompact } from "../../model/appearance.ts";
 import { chat, inbox } from "../../model/chat.ts";
 import type { Conversation } from "../../model/conversation.ts";
@@ -103,7 +103,7 @@ function Messages({ pane }: { pane: PaneState }) {
 
 /** Returns the reason why the user cannot post, if there is one. */
 function restrictionOf({ id, frozen, muted, mayPost }: Conversation): string | undefined {
-  if (suspension.value) return t.suspended(isolate(suspension.value));
+  if (lockout.value) return lockout.value;
   const other = inbox.row(id)?.counterpart;
   if (other === ERASED) return t.signInNotices.erased;
   if (other && profile(other)?.deactivated) return t.deactivatedPerson;
