@@ -1346,7 +1346,7 @@ paths:
       operationId: claimKeyPackages
       tags: [encryption]
       summary: Claim key packages
-      description: Takes one key package of each device of the users. Each is handed out once, except for the last-resort package.
+      description: Takes one key package of each device of the users. Each is handed out once, except for the last-resort package. Users whom the caller may neither message nor add are omitted.
       requestBody:
         required: true
         content:
@@ -3466,7 +3466,7 @@ components:
       additionalProperties: false
       properties:
         conversation_id: {"type": ["string", "null"], "description": "The group or channel to erase."}
-        user_id: {"type": ["string", "null"], "description": "The user to erase, who need not exist."}
+        user_id: {"type": ["string", "null"], "description": "The user to erase. They must exist only if the tenant has nothing but built-in accounts."}
       examples:
         - {"user_id": "mallory"}
     CreateGroup:
@@ -5402,7 +5402,6 @@ components:
       additionalProperties: true
       properties:
         by: {"type": "string", "description": "The moderator who suspended the user."}
-        deactivated: {"type": "boolean", "description": "True if a tenant admin has deactivated the account."}
         reason: {"type": "string", "description": "The reason, which is shown to the user."}
         ts_ms: {"type": "integer", "description": "When the suspension started, in Unix milliseconds.", "format": "int64", "minimum": 0}
         until_ms: {"type": "integer", "description": "When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "format": "int64", "minimum": 0}

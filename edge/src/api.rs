@@ -27,6 +27,7 @@ mod limits;
 mod listing;
 mod messages;
 mod mls;
+mod naming;
 mod page;
 mod people;
 mod presence;

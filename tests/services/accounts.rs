@@ -443,6 +443,8 @@ async fn a_deactivated_account_is_out_of_reach(here: &Visitor, there: &Visitor, 
         (elsewhere.get(&profile).await["deactivated"] == true).then_some(())
     })
     .await;
+    let group = json!({"name": "new", "members": [ned.id]});
+    assert_eq!(root.user.code("POST", "/v1/groups", group).await, "forbidden");
 
     assert_eq!(root.deactivate(&ned, false).await, 200);
     assert!(root.user.get(&profile).await["deactivated"].is_null());

@@ -29,6 +29,7 @@ async fn devices_exchange_encrypted_messages() {
         a_new_device_joins_alone_and_receives_the_history(&mesh).boxed(),
         concurrent_senders_and_commits_lose_nothing(&mesh).boxed(),
         key_packages_are_refilled(&mesh).boxed(),
+        a_group_works_although_one_member_has_blocked_another(&mesh).boxed(),
     );
 }
 
@@ -189,6 +190,25 @@ async fn concurrent_senders_and_commits_lose_nothing(mesh: &Mesh) {
         assert_eq!(own, (0..6).map(|n| format!("{name} {n}")).collect::<Vec<_>>(), "{history:?}");
         assert_eq!(reader.read(id).await, history);
     }
+}
+
+async fn a_group_works_although_one_member_has_blocked_another(mesh: &Mesh) {
+    let [host, blocker, blocked] = ["host", "blocker", "blocked"];
+    let (host, blocked) = (Online::new(mesh, host).await, Online::new(mesh, blocked).await);
+    let blocker = Online::new(mesh, blocker).await.close().await;
+    let block =
+        http::call("PUT", &blocker.edges[0], "/v1/blocks/blocked", &blocker.token, json!({}));
+    assert_eq!(block.await.status, 204);
+    let id = host.group(&["blocker", "blocked"]).await;
+    blocked.send(id, "first").await;
+    host.send(id, "second").await;
+    let blocker = blocker.connect().await;
+    blocker.send(id, "third").await;
+    blocked.send(id, "fourth").await;
+    for member in [&host, &blocked] {
+        assert_eq!(member.read(id).await, ["first", "second", "third", "fourth"]);
+    }
+    assert_eq!(blocker.read(id).await[1..], ["second", "third", "fourth"]);
 }
 
 async fn key_packages_are_refilled(mesh: &Mesh) {

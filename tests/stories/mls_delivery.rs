@@ -1,6 +1,7 @@
 //! Tests of the MLS delivery service, with clients that share no code with the SDKs.
 
 mod certified;
+mod claims;
 pub(crate) mod device;
 mod hostile;
 mod identities;
@@ -74,7 +75,8 @@ async fn key_packages_are_validated_and_claimed_once(mesh: &Mesh) {
         ((0..40).map(|_| kim.key_package()).collect(), kim.key_package());
     let body = json!({"key_packages": packages, "last_resort": last_resort});
     assert_eq!(kim.put(body.clone()).await.body["available"], 40);
-    let claims = join_all((0..44).map(|n| [&kim, &lee][n % 2].claim(&["kim"]))).await.concat();
+    let claims =
+        join_all((0..44).map(|n| [&kim, &kim, &lee][n % 3].claim(&["kim"]))).await.concat();
     let (fallback, once): (Vec<_>, Vec<_>) = claims.iter().partition(|it| **it == last_resort);
     assert_eq!(
         (fallback.len(), once.into_iter().map(text).collect::<BTreeSet<_>>().len()),
@@ -88,29 +90,6 @@ async fn key_packages_are_validated_and_claimed_once(mesh: &Mesh) {
     let count = reinstalled.put(json!({"key_packages": [package]})).await.body;
     assert_eq!(count, json!({"available": 1, "last_resort": false}));
     assert_eq!(lee.claim(&["kim"]).await, [package]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn claims_are_limited_for_each_claimer_and_target() {
-    let world = load_world("one-region").replace("members_added_per_hour = 65535\n", "");
-    let mesh = Mesh::in_world(&world);
-    let [kim, lee, max] = ["kim", "lee", "max"].map(|name| Device::new(&mesh, 0, name, "phone"));
-    let publish = async |device: &Device| {
-        device.put(json!({"key_packages": [], "last_resort": device.key_package()})).await;
-    };
-    tokio::join!(publish(&kim), publish(&lee));
-    let body = json!({"user_ids": ["kim", "lee", "max"]});
-    let mut admitted = 0;
-    let User { edge, token, .. } = &lee.user;
-    while http::post(edge, "/v1/key-packages/claim", token, body.clone()).await.status != 429 {
-        admitted += 1;
-        // On a slow machine the limit may have admitted a few more.
-        assert!(admitted < 220);
-    }
-    assert!(admitted >= 200, "{admitted}");
-    publish(&max).await;
-    assert_eq!(lee.claim(&["lee", "max"]).await.len(), 2, "own and empty claims are free");
-    assert_eq!(max.claim(&["kim"]).await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

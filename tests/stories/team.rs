@@ -3,6 +3,7 @@
 mod app_keys;
 mod cold_history;
 mod https;
+mod naming;
 mod server;
 mod upgrade;
 

@@ -2,8 +2,7 @@
 //! latest decided state, so their replies wait for the commit like those of commands.
 
 use conversation::sequencer::Conversation;
-use wire::ErrorCode;
-use wire::command::{Actor, Answer, Query, Refusal};
+use wire::command::{Actor, Answer, Query};
 
 use super::decide::Decider;
 use crate::outbox::Outcome;
@@ -28,11 +27,7 @@ pub(super) fn answer(
         Some(state.mls_group(decider.context(), actor, decider.open_fork()))
     } else if let Query::MayAdd { user } = query {
         // The gate has verified that this is the stream of `user`.
-        if state.person().blocks(&actor.user) {
-            let message = format!("{user} does not accept being added by you");
-            return Some(Err(Refusal::new(ErrorCode::Blocked, message)));
-        }
-        Some(Ok(Answer::Noted))
+        Some(Ok(Answer::Named(state.named(user, &actor.user))))
     } else {
         None
     }

@@ -4,7 +4,6 @@
 //! The tenant's [`TenantLimits`] set the bucket sizes. Full buckets are evicted. Usage at the
 //! region's other edges is counted asynchronously by [`regional`].
 
-mod claims;
 mod devices;
 mod quotas;
 pub(crate) mod regional;
@@ -28,7 +27,6 @@ use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
 
 use crate::admission::shedding;
-use claims::Claims;
 pub(crate) use devices::{DeviceGroup, device_type};
 use quotas::{Quotas, as_durations, non_zero};
 use regional::{RegionalRates, Usage};
@@ -51,7 +49,6 @@ pub(crate) struct RateLimits {
     pub(crate) regional: RegionalRates,
     /// The webhook posts in flight, by URL. The slots of their requests bound them.
     posts: Pool<TenantId, String>,
-    claims: Claims,
     /// See [`RateLimits::set_shedding`].
     is_shedding: AtomicBool,
 }
@@ -187,8 +184,8 @@ impl RateLimits {
     pub(crate) fn new(world: &World) -> Self {
         let (tenants, regional) = (RwLock::default(), RegionalRates::default());
         let posts = Pool::reserving(Capacity::new(usize::MAX));
-        let (claims, is_shedding) = (Claims::new(), AtomicBool::new(false));
-        let rates = Self { tenants, regional, posts, claims, is_shedding };
+        let is_shedding = AtomicBool::new(false);
+        let rates = Self { tenants, regional, posts, is_shedding };
         rates.set_tenant_limits(world);
         rates
     }
@@ -343,17 +340,6 @@ impl RateLimits {
         }
     }
 
-    /// Checks that the actor may claim the key packages of `target`.
-    pub(crate) fn check_claim(&self, actor: &Actor, target: &UserId) -> Result<(), Refusal> {
-        let wait = self.claims.charge((actor, target), 0, &self.limits(&actor.tenant));
-        let resource = "key package claims for one user";
-        wait.map_or(Ok(()), |wait| Err(rate_limited(wait.max(RETRY_MIN), MEMBERS, resource)))
-    }
-
-    pub(crate) fn charge_claim(&self, actor: &Actor, target: &UserId) {
-        self.claims.charge((actor, target), 1, &self.limits(&actor.tenant));
-    }
-
     /// Charges frames that achieved nothing to their user. Returns the user's send rate per second,
     /// or `None` if the user's sessions together waste too many.
     pub(crate) fn charge_wasted(&self, actor: &Actor, frames: u32) -> Option<u32> {
@@ -374,7 +360,6 @@ impl RateLimits {
 
     /// Evicts the buckets that have refilled completely.
     pub(crate) fn evict_expired(&self) {
-        self.claims.evict_expired();
         let tenants = self.tenants.read();
         let all: Vec<_> = tenants.values().filter_map(|it| it.buckets.get().cloned()).collect();
         drop(tenants);

@@ -11,7 +11,7 @@ use wire::client::rights::{BanEntry, BansResponse, PermissionsResponse, PutBan};
 use wire::command::{Answer, Permission, Query, UserCommand};
 use wire::{ErrorCode, UserId};
 
-use super::successors;
+use super::{naming, successors};
 use crate::admission::rates::RequestKind;
 use crate::extract::{
     Json, PathParam, PathParams, User, UserQuery, UsersPage, conversation, user_id,
@@ -83,6 +83,9 @@ async fn restrict(
 ) -> Result<StatusCode, Refused> {
     let id = conversation(shared, &user, id)?;
     let target = user_id(target)?;
+    if kind.is_some() {
+        Box::pin(naming::check_exists(shared, &user.actor, &target)).await?;
+    }
     if user.actor.is_app()
         && kind == Some(RestrictionKind::Ban)
         && until_ms.is_none_or(|ms| ms > unix_ms())

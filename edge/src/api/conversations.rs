@@ -16,11 +16,10 @@ use wire::users_may::Ability;
 use wire::{ClientMsgId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use super::group_ids::NewGroup;
-use super::{administration, directory, external_ids, successors};
+use super::{administration, directory, external_ids, naming, successors};
 use crate::admission::pacing::{MEMBER_CHANGE_WEIGHT, Paced};
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, User, UserQuery, user_id, user_ids};
-use crate::known_users;
 use crate::own_membership::{self, Membership};
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -99,7 +98,7 @@ pub(crate) async fn create_group(
     shared.admission.rates.acquire(&user.actor, RequestKind::Conversation)?;
     charge_added_members(&shared, &user, &members)?;
     check_conversation_quota(&shared, &user.actor).await?;
-    known_users::check(&shared.admission, &shared.route, &user.actor, &members).await?;
+    naming::check_members(&shared, &user.actor, &members).await?;
     user.reauthenticate(&shared).await?;
     let is_home_fixed =
         earlier.is_some() || home_region.is_some() || tenant.is_some_and(|it| it.home.is_some());
@@ -256,7 +255,7 @@ pub(crate) async fn change_members(
         .collect::<Result<Vec<_>, Refused>>()?;
     let (add, remove) = (user_ids(&add)?, user_ids(&remove)?);
     charge_added_members(&shared, &user, &add)?;
-    known_users::check(&shared.admission, &shared.route, &user.actor, &add).await?;
+    naming::check_members(&shared, &user.actor, &add).await?;
     shared.admission.pace(&user.actor, Paced::Members, MEMBER_CHANGE_WEIGHT).await;
     user.reauthenticate(&shared).await?;
     shared.admission.rates.acquire_for_tenant(&user.actor)?;

@@ -10,20 +10,20 @@ use std::sync::Arc;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use conversation::rights::users_may;
-use futures_util::future::{join3, maybe_done, try_join};
+use futures_util::future::{join, maybe_done, try_join};
 use http::StatusCode;
 use wire::change::StreamPosition;
 use wire::client::event::GroupPayload;
 use wire::client::http::OpenConversation;
-use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
+use wire::command::{Actor, Answer, NamedUser, Refusal, UserCommand};
 use wire::users_may::Ability;
 use wire::version::Feature;
 use wire::{ConversationId, ConversationKind, ErrorCode, ShardId, UserId};
 
 use super::conversations::{VIEW, check_conversation_quota, check_encryption, group_payload};
+use super::naming;
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, User, user_id};
-use crate::known_users;
 use crate::mutants;
 use crate::own_membership::{self, Membership};
 use crate::problem::Refused;
@@ -150,21 +150,13 @@ impl Pair<'_> {
     /// conversation checks blocks itself.
     async fn check_new(&self) -> Result<(), Refused> {
         let Self { shared, actor, peer, record } = self;
-        let (quota, known, is_blocked) = join3(
+        let (quota, verdict) = join(
             check_conversation_quota(shared, actor),
-            known_users::check_known(&shared.route, actor, &peer.user),
-            async {
-                if record.is_encrypted() { self.is_blocked(actor, peer).await } else { Ok(false) }
-            },
+            naming::verdict(shared, actor, &peer.user, record.is_encrypted()),
         )
         .await;
         quota?;
-        known?;
-        if is_blocked? {
-            let detail = "the other user does not accept messages from you";
-            return Err(Refused::new(ErrorCode::Blocked, detail));
-        }
-        Ok(())
+        Ok(verdict?.check_reachable(&peer.user)?)
     }
 
     async fn create(&self, Place { id, blocks, .. }: Place) -> Result<Answer, Refusal> {
@@ -186,21 +178,11 @@ impl Pair<'_> {
     }
 
     async fn copy_block(&self, id: ConversationId, by: &Actor, of: &Actor) -> Result<(), Refused> {
-        if self.is_blocked(of, by).await? {
+        if naming::ask(self.shared, of, &by.user).await? == NamedUser::Blocking {
             let (user, since) = (of.user.clone(), Some(StreamPosition::default()));
             let block = UserCommand::Block { user, active: true, since };
             self.shared.route.command(id, by.clone(), block).await?;
         }
         Ok(())
-    }
-
-    async fn is_blocked(&self, actor: &Actor, by: &Actor) -> Result<bool, Refused> {
-        let stream = super::people::user_stream_id(self.shared, actor, &by.user)?;
-        let query = Query::MayAdd { user: by.user.clone() };
-        match self.shared.route.query(stream, Some(actor.clone()), query).await {
-            Ok(_) => Ok(false),
-            Err(refusal) if refusal.code == ErrorCode::Blocked => Ok(true),
-            Err(refusal) => Err(refusal.into()),
-        }
     }
 }

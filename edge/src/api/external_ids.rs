@@ -26,7 +26,6 @@ use super::conversations::{VIEW, check_encryption, group_payload, new_group};
 use super::group_ids::NewGroup;
 use super::reservations::OnceEntry;
 use crate::extract::{User, user_ids};
-use crate::known_users;
 use crate::problem::{Refused, internal};
 use crate::shared::Shared;
 
@@ -103,7 +102,7 @@ impl<'a> IndexEntry<'a> {
 
         // A reservation is permanent, so an invalid request or a lost home must fail before it.
         Conversation::empty(wanted).check_group(app, &request.name, &members, &settings)?;
-        known_users::check(&shared.admission, &shared.route, app, &members).await?;
+        super::naming::check_members(shared, app, &members).await?;
         if wanted.shard.durability == Durability::Region {
             self.view(wanted).await?;
         }

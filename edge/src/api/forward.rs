@@ -169,9 +169,9 @@ impl Forward {
         span.set("rpc.method", Value::Text(self.operation));
         let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, body).await?;
         shared.app_audit.record_reply(&tenant, &mut reply.headers).await?;
-        if let Some(index) = reply.headers.iter().position(|(name, _)| name == ERASED_HEADER) {
-            // An erasure was scheduled or cancelled. If this fails, the next poll applies it.
-            reply.headers.remove(index);
+        if reply.headers.iter().any(|(name, _)| name == ERASED_HEADER) {
+            // An erasure was requested or cancelled. If this fails, the next poll applies it.
+            reply.headers.retain(|(name, _)| name != ERASED_HEADER);
             _ = Box::pin(shared.auth.reload_erasures(&tenant)).await;
         } else if let Some(user) = leaving.filter(|_| reply.status == StatusCode::ACCEPTED) {
             shared.auth.erased.insert(&tenant, &user);

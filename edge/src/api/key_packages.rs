@@ -20,6 +20,7 @@ use wire::command::{
 use wire::limits::{KEY_PACKAGES_PER_REQUEST, USERS_PER_REQUEST};
 use wire::{ConversationId, DeviceId, ErrorCode, UserId};
 
+use super::naming;
 use super::people::{own_stream, user_stream_id};
 use crate::admission::pacing::Paced;
 use crate::admission::rates::RequestKind;
@@ -162,7 +163,7 @@ pub(crate) async fn claim(
     let users: BTreeSet<UserId> = user_ids(&request.user_ids)?.into_iter().collect();
     let count = u32::try_from(users.len()).unwrap_or(u32::MAX);
     shared.admission.rates.acquire(&claimer.actor, RequestKind::Members(count))?;
-    users.iter().try_for_each(|user| shared.admission.rates.check_claim(&claimer.actor, user))?;
+    let users = Box::pin(naming::claimable(&shared, &claimer, users)).await?;
     let claims: Vec<_> = users.into_iter().map(|user| claim_one(&shared, &claimer, user)).collect();
     let key_packages = stream::iter(claims).buffered(CONCURRENT_REQUESTS).try_concat().await?;
     Ok(JsonResponse(ClaimedKeyPackages { key_packages }))
@@ -182,10 +183,6 @@ async fn claim_one(
     else {
         return Err(internal().into());
     };
-    // Clients keep trying to add a member who has no keys yet.
-    if !packages.is_empty() {
-        shared.admission.rates.charge_claim(actor, &user);
-    }
     let entry = |(device, package): (DeviceId, Bytes)| ClaimedKeyPackage {
         user_id: user.to_string(),
         device_id: device.to_string(),

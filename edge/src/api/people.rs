@@ -22,8 +22,8 @@ use wire::person::Profile;
 use wire::presence::Privacy;
 use wire::{ConversationId, ErrorCode, UserId};
 
-use super::directory;
 use super::push::call_push;
+use super::{directory, naming};
 use crate::auth::roles::EmailReport;
 use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, user_id, user_list};
 use crate::problem::Refused;
@@ -244,7 +244,9 @@ pub(crate) async fn block(
     User { actor, .. }: User,
     PathParams([user]): PathParams<1>,
 ) -> Result<StatusCode, Refused> {
-    set_blocked(&shared, actor, user_id(&user)?, true).await
+    let user = user_id(&user)?;
+    Box::pin(naming::check_exists(&shared, &actor, &user)).await?;
+    set_blocked(&shared, actor, user, true).await
 }
 
 /// `DELETE /v1/blocks/{user}`

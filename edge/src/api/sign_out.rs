@@ -35,6 +35,7 @@ pub(crate) async fn user(
     PathParam(id): PathParam,
 ) -> Result<StatusCode, Refused> {
     let key = target(&admin, Action::SignOutUsers, id)?;
+    Box::pin(super::naming::check_exists(&shared, &admin.actor, &key.user)).await?;
     // An erased user has no valid token, and their id must not be stored again.
     if !shared.auth.erased.contains(&key.tenant, &key.user) {
         Box::pin(revoke(&shared.sessions, &key, None, Some(admin.actor.user))).await?;

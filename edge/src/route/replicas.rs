@@ -187,6 +187,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Published(_)
         | Answer::RateLimited { .. }
         | Answer::Claimed(_)
+        | Answer::Named(_)
         | Answer::InvitePreview { .. }
         | Answer::Reactors { .. }
         | Answer::Person(_)

@@ -400,10 +400,8 @@ impl Homes {
             let is_own = actor.is_some_and(|actor| actor.user == *user);
             return Ok(Answer::Person(Box::new(home.state.person_view(is_own))));
         }
-        if let Query::MayAdd { .. } = &query {
-            let is_blocked = actor.is_some_and(|actor| home.state.person().blocks(&actor.user));
-            let blocked = Refusal::new(wire::ErrorCode::Blocked, "blocked");
-            return if is_blocked { Err(blocked) } else { Ok(Answer::Noted) };
+        if let (Query::MayAdd { user }, Some(actor)) = (&query, actor) {
+            return Ok(Answer::Named(home.state.named(user, &actor.user)));
         }
         if let Query::People { begins, limit, after } = &query {
             return Ok(home.state.people(begins, after.as_ref(), *limit));

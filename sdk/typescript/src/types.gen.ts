@@ -1111,7 +1111,7 @@ export interface paths {
         put?: never;
         /**
          * Claim key packages
-         * @description Takes one key package of each device of the users. Each is handed out once, except for the last-resort package.
+         * @description Takes one key package of each device of the users. Each is handed out once, except for the last-resort package. Users whom the caller may neither message nor add are omitted.
          */
         post: operations["claimKeyPackages"];
         delete?: never;
@@ -6844,8 +6844,6 @@ export interface components {
         Suspension: {
             /** @description The moderator who suspended the user. */
             by: string;
-            /** @description True if a tenant admin has deactivated the account. */
-            deactivated?: boolean;
             /** @description The reason, which is shown to the user. */
             reason: string;
             /** @description When the suspension started, in Unix milliseconds. */
@@ -7007,7 +7005,7 @@ export interface components {
         CreateErasure: {
             /** @description The group or channel to erase. */
             conversation_id?: string | null;
-            /** @description The user to erase, who need not exist. */
+            /** @description The user to erase. They must exist only if the tenant has nothing but built-in accounts. */
             user_id?: string | null;
         };
         /**

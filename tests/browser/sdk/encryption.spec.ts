@@ -224,8 +224,9 @@ test("key packages are refilled, and the last-resort one serves several groups",
   const available = async () =>
     (await bob.http.get(route, { path: { device_id: bob.name } })).available;
   await bob.stop();
+  // No other user can take all of them.
   for (let left = await available(); left > 0; left--)
-    await ann.http.post("/v1/key-packages/claim", { body: { user_ids: [bob.user] } });
+    await bob.http.post("/v1/key-packages/claim", { body: { user_ids: [bob.user] } });
   expect(await available()).toBe(0);
   const ids = [await ann.createGroup(bob), await ann.createGroup(bob)];
   for (const id of ids) await ann.send(id, "hello");

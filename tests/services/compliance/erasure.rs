@@ -61,13 +61,8 @@ async fn after_an_erasure_and_a_purge_no_file_of_any_region_has_a_trace() {
     assert_eq!(scenario.user.request("GET", &other, Value::Null).await.code(), "erased");
     assert_listed(&officer, [&erasure, &of_group, &own]).await;
 
-    let again = group(admin, json!({"name": "again", "members": [USER]})).await;
-    eventually("the removal of the erased id", || async {
-        let path = format!("/v1/conversations/{again}/changes?after_ver=0");
-        let changes = admin.request_ok("GET", &path, Value::Null).await.to_string();
-        (changes.contains("erased:") && !changes.contains(USER)).then_some(())
-    })
-    .await;
+    let again = json!({"name": "again", "members": [USER]});
+    assert_eq!(admin.code("POST", "/v1/groups", again).await, "forbidden");
 
     Box::pin(later_messages_do_not_restore_the_id(admin)).await;
 
@@ -291,7 +286,7 @@ async fn an_erasure_deletes_at_once_but_waits_for_a_region_that_is_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
-async fn a_join_during_an_erasure_does_not_lower_its_count() {
+async fn a_user_cannot_be_added_while_their_erasure_waits_for_a_region() {
     let mesh = Mesh::in_world(&small_world());
     let (user, admin) = users(&mesh);
     let id = group(&admin, json!({"name": "again", "members": [USER]})).await;
@@ -307,8 +302,7 @@ async fn a_join_during_an_erasure_does_not_lower_its_count() {
     let is_removed =
         || async { (!admin.get(&view).await["members"].to_string().contains(USER)).then_some(()) };
     eventually("the removal", is_removed).await;
-    admin.request_ok("POST", &format!("{view}/members"), json!({"add": [USER]})).await;
-    eventually("the second removal", is_removed).await;
+    assert_eq!(admin.try_change_members(&id, json!({"add": [USER]})).await, "forbidden");
     mesh.run_ok(&["region", "restore", AP]);
     let erasure = until_state(&admin, &erasure, "hidden").await;
     assert_eq!(erasure["counts"], json!({"conversations": 1, "messages": 1}));

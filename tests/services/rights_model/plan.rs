@@ -252,7 +252,7 @@ impl Planner {
             transport: *[Transport::Http, Transport::WebSocket].choose(rng).unwrap(),
             audience: ["everyone", "shared", "nobody"].choose(rng).copied().unwrap(),
         };
-        let action = (generator.2)(&draw).filter(|_| draw.exists(draw.target))?;
+        let action = (generator.2)(&draw).filter(|action| draw.may_name_target(action))?;
         Some(Operation { via, ..self.operation(actor, action) }).filter(suits_caller)
     }
 }
@@ -304,14 +304,21 @@ impl Draw<'_> {
     /// Returns another user who has no direct conversation with the actor.
     fn stranger(&self) -> Option<User> {
         let mut direct = self.state.rooms.iter().filter(|room| room.kind == Kind::Direct);
-        let is_known =
-            direct.any(|room| room.has_member(self.actor) && room.has_member(self.target));
+        let is_known = direct.any(|room| {
+            room.founders.contains(&self.actor) && room.founders.contains(&self.target)
+        });
         self.other().filter(|_| !is_known)
     }
 
     /// The only tenant admin is never locked out.
     fn subordinate(&self) -> Option<User> {
         self.other().filter(|user| *user != TENANT_ADMIN)
+    }
+
+    /// Of the requests that name an erased user, the model knows those that would add them.
+    fn may_name_target(&self, action: &Action) -> bool {
+        let adds = matches!(action, Action::Create(..) | Action::In(_, RoomAction::Add(_)));
+        self.exists(self.target) || (adds && self.state.status(self.target) == Status::Erased)
     }
 
     fn exists(&self, user: User) -> bool {

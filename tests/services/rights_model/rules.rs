@@ -47,7 +47,7 @@ pub(super) fn refusals(state: &State, operation: &Operation) -> Vec<Code> {
             vec![BAD_REQUEST]
         }
         Action::Create(_, others) => {
-            when(others.iter().any(|&it| state.blocks(it, actor)), BLOCKED)
+            others.iter().flat_map(|it| naming(state, actor, it)).collect()
         }
         Action::Block(_)
         | Action::Unblock(_)
@@ -69,6 +69,14 @@ pub(super) fn refusals(state: &State, operation: &Operation) -> Vec<Code> {
     codes.sort_unstable();
     codes.dedup();
     codes
+}
+
+/// Returns why an actor cannot make a user a member of any conversation.
+fn naming(state: &State, actor: User, user: User) -> Vec<Code> {
+    if state.status(user) == Status::Erased {
+        return vec![FORBIDDEN];
+    }
+    when(state.blocks(user, actor), BLOCKED)
 }
 
 /// Returns the entry of `users_may` that an operation needs.
@@ -173,7 +181,7 @@ impl Request<'_> {
             RoomAction::Add(user) => {
                 let in_room =
                     self.administering(Role::Admin, when(room.is_banned(user), FORBIDDEN));
-                [in_room, when(state.blocks(user, actor), BLOCKED)].concat()
+                [in_room, naming(state, actor, user)].concat()
             }
             RoomAction::Remove(user) => self.administering(self.superior_of(user), Vec::new()),
             RoomAction::SetRole(user, role) => self.assigning(user, role),

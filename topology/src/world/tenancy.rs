@@ -140,6 +140,14 @@ impl World {
         self.tenancy(tenant).is_some_and(|tenancy| tenancy.accounts)
     }
 
+    /// Returns whether the tenant has built-in accounts and no identity provider.
+    #[must_use]
+    pub fn has_only_accounts(&self, tenant: &TenantId) -> bool {
+        self.with_tenants(|all| {
+            all.by_id(tenant).is_some_and(|it| it.accounts && it.providers.is_empty())
+        })
+    }
+
     /// Returns the tenants that have built-in accounts, sorted by name.
     #[must_use]
     pub fn tenants_with_accounts(&self) -> Vec<TenantId> {

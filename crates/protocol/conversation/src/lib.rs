@@ -21,6 +21,7 @@
 //! | [`external_ids`] | Lookup of groups by an application's own ids |
 //! | [`folding`] | Compares words regardless of case, accents and spelling variants |
 //! | [`people`] | Profiles and blocking |
+//! | [`naming`] | Whether a request may name another user |
 //! | [`dedupe`] | The outcome of an earlier send with the same `client_msg_id` |
 //! | [`dates`] | Timestamps across clock skew and corrections |
 //! | [`log`] | The contents of one slot of the shard log |
@@ -58,6 +59,7 @@ pub mod inbox;
 pub mod known_heads;
 pub mod log;
 pub mod moving;
+pub mod naming;
 pub mod people;
 pub mod presence;
 pub mod projection;

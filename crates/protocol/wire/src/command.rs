@@ -19,7 +19,7 @@ use crate::ids::{ClientMsgId, DeviceId, TenantId, UserId};
 pub use crate::message::{Draft, message_id};
 pub use answer::{
     Ack, Answer, Delivery, InboxItem, InboxPreview, LastMessage, MemberView, MessageAnnotations,
-    PersonView, PrivateData, Reaction, View,
+    NamedUser, PersonView, PrivateData, Reaction, View,
 };
 pub use keys::{
     Approval, DeletedDevice, DeviceKeys, KeyPackage, Publication, UserIdentity, UserKeys,

@@ -242,6 +242,12 @@ impl Verifier {
         self.trusted = self.signers();
     }
 
+    /// Returns whether the development key is trusted, which signs for any user of any tenant.
+    #[must_use]
+    pub fn has_dev_key(&self) -> bool {
+        self.dev.is_some()
+    }
+
     fn keys_of<'a>(&'a self, provider: &'a TenantIssuer) -> Option<&'a Jwks> {
         provider.jwks.as_ref().or_else(|| self.fetched.get(&provider.issuer))
     }

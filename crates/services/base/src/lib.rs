@@ -12,6 +12,7 @@
 //! | [`decisions`] | the decisions that a restore must not undo |
 //! | [`suspensions`] | the list of suspended and deactivated users, whom edges reject |
 //! | [`sanctions`] | imposes and lifts a suspension or a deactivation |
+//! | [`naming`] | whether an id in a request belongs to a user |
 //! | [`bots`] | the creators of a tenant's bots |
 //! | [`staff`] | the tenant roles of built-in accounts, and the protection of the last admin |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
@@ -55,6 +56,7 @@ pub mod known_urls;
 pub mod legal_holds;
 pub mod listing;
 pub mod losses;
+pub mod naming;
 mod nodes;
 mod owners;
 pub mod paused_invites;

@@ -4,7 +4,7 @@ use std::num::NonZeroU32;
 
 use serde::Deserialize;
 use service::suspensions::{PartUpdate, Suspension, Suspensions, poll_reply};
-use service::{Call, Reply, ServiceContext, sanctions};
+use service::{Call, Reply, ServiceContext, naming, sanctions};
 use tasks::clock::unix_ms;
 use wire::change::StreamPosition;
 use wire::command::{Actor, Refusal};
@@ -32,6 +32,10 @@ pub(crate) async fn suspend(
 ) -> Result<Suspension, Refusal> {
     check_target(moderator, &user_id)?;
     check_reason(&reason)?;
+    // A hook has no stream.
+    if !user_id.is_hook() {
+        naming::check_exist(context, &moderator.tenant, std::slice::from_ref(&user_id)).await?;
+    }
     let (by, ts_ms) = (moderator.user.clone(), unix_ms());
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };

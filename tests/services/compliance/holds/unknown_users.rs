@@ -26,3 +26,28 @@ async fn holds_takeouts_and_erasures_report_the_ids_without_a_trace() {
     });
     futures_util::future::join_all(checks).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_erased_id_cannot_be_added_or_messaged() {
+    let mesh = Mesh::for_load("one-region");
+    let [ann, _, admin, _] = people(&mesh);
+    let app = User::with_token(ann.edge.clone(), mesh.token("app:"));
+    let group = ann.group(&[]).await;
+    admin.start_job("erasure", json!({"user_id": "gone"})).await;
+
+    let new = json!({"name": "new", "members": ["bob", "gone"]});
+    let external = json!({"name": "new", "members": ["gone"], "external_id": "order"});
+    let direct = json!({"kind": "direct", "user_id": "gone"});
+    let encrypted = json!({"kind": "direct", "user_id": "gone", "encryption": "mls"});
+    let codes = [
+        ann.try_change_members(&group, json!({"add": ["gone"]})).await,
+        admin.try_change_members(&group, json!({"add": ["gone"]})).await,
+        app.try_change_members(&group, json!({"add": ["gone"]})).await,
+        ann.code("POST", "/v1/groups", new).await,
+        app.code("POST", "/v1/groups", external).await,
+        ann.code("POST", "/v1/conversations", direct).await,
+        ann.code("POST", "/v1/conversations", encrypted).await,
+    ];
+    assert_eq!(codes, ["forbidden"; 7]);
+    assert_eq!(ann.get(&format!("/v1/groups/{group}")).await["member_count"], 1);
+}

@@ -214,7 +214,7 @@ impl Conversation {
                 self.decide_grant(context, actor, &device, grant)
             }
             MlsCommand::Publish(publication) => self.decide_publish(context, actor, *publication),
-            MlsCommand::Claim(_) => Ok(self.decide_claim(context, actor)),
+            MlsCommand::Claim(owner) => Ok(self.decide_claim(context, actor, &owner)),
             MlsCommand::Unknown(_) => {
                 let message = "this node does not support this kind of MLS command";
                 Err(Refusal::new(ErrorCode::UnknownType, message))

@@ -3,7 +3,7 @@
 use wire::change::{
     Blocked, Configured, Consented, Created, Event, ProfileChanged, StreamPosition, UserEvent,
 };
-use wire::command::{Actor, PersonView, PrivateData, Refusal};
+use wire::command::{Actor, NamedUser, PersonView, PrivateData, Refusal};
 use wire::limits::{
     BLOCKS, DISPLAY_NAME_BYTES, MARKS_LISTED, PINNED_CONVERSATIONS, STATUS_TEXT_BYTES,
 };
@@ -61,6 +61,26 @@ impl Conversation {
             channels: consent::channel_hashes(&self.inbox),
         };
         PersonView { profile: self.person.profile().clone(), private: is_own.then(private) }
+    }
+
+    /// Handles [`Query::MayAdd`](wire::command::Query::MayAdd) in the stream of `user`.
+    #[must_use]
+    pub fn named(&self, user: &UserId, by: &UserId) -> NamedUser {
+        let has_taken_part =
+            || self.inbox.iter_by_id(None).any(|(id, _)| self.inbox.has_consent(&id));
+        // An erasure closes even an empty stream, which must not make a username known. A restore
+        // may have lost the stream of an erased account.
+        if self.is_closed && (self.facts.is_some() || user.is_account()) {
+            NamedUser::Erased
+        } else if self.facts.is_none() {
+            NamedUser::Absent
+        } else if self.person.blocks(by) {
+            NamedUser::Blocking
+        } else if user.is_bot() || self.has_profile() || self.has_signed_in() || has_taken_part() {
+            NamedUser::Active
+        } else {
+            NamedUser::Passive
+        }
     }
 
     /// Returns whether this is a direct conversation in which `user` is blocked by the other

@@ -512,6 +512,8 @@ pub enum Answer {
     },
     /// Response to [`MlsCommand::Claim`](super::MlsCommand::Claim).
     Claimed(Vec<(DeviceId, Bytes)>),
+    /// Response to [`Query::MayAdd`](super::Query::MayAdd).
+    Named(NamedUser),
     /// A response from a newer owner.
     Unknown(Unknown),
 }
@@ -544,6 +546,7 @@ kinds! {
     122 => Configured(settings),
     123 => People { matches, is_split },
     124 => Direct { conversation, is_new, blocks },
+    125 => Named(user),
     140 => Successors(users),
     180 => Threads { threads, next },
     181 => ThreadStates(states),
@@ -561,6 +564,21 @@ kinds! {
 }
 
 numbered!(Answer);
+
+/// What the stream of a user id records about it, for the actor who names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NamedUser {
+    /// The stream is empty.
+    Absent,
+    /// The id has been added to a conversation or registered, but has not acted.
+    Passive,
+    /// A bot, or a user who has a profile, has signed in or has taken part in a conversation.
+    Active,
+    /// The user has blocked the actor.
+    Blocking,
+    /// The user has been erased.
+    Erased,
+}
 
 /// A change as delivered to an edge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

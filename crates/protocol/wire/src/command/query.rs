@@ -164,8 +164,8 @@ pub enum Query {
         /// If set, the result is empty unless the actor is an owner.
         if_owner: bool,
     },
-    /// Whether the actor may add a user to a conversation. Sent to that user's stream, which fails
-    /// with `blocked` if the user has blocked the actor.
+    /// Whether the actor may add a user to a conversation. Sent to that user's stream, which
+    /// responds with [`Answer::Named`](super::Answer::Named).
     MayAdd {
         /// The user whose stream is queried.
         user: UserId,

@@ -9,7 +9,7 @@ use conversation::rights::Action;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use service::journal::EntryId;
-use service::{Call, Reply, bad_request, staff};
+use service::{Call, Reply, bad_request, naming, staff};
 use tasks::clock::unix_ms;
 use wire::command::{Query, Refusal};
 use wire::{ConversationId, ErrorCode, Subject, TenantId, UserId};
@@ -24,7 +24,7 @@ use crate::no_tenant;
 use crate::{Shared, unknown_users};
 
 /// Set by an edge on the calls of an erased user. In a reply, it makes the edge reload the
-/// scheduled erasures.
+/// erasures.
 const ERASED_HEADER: &str = "hearth-erased";
 const PAGE_DEFAULT: u16 = 50;
 const PAGE_MAX: u16 = 200;
@@ -34,7 +34,7 @@ const PAGE_MAX: u16 = 200;
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct CreateErasure {
-    /// The user to erase, who need not exist.
+    /// The user to erase. They must exist only if the tenant has nothing but built-in accounts.
     user_id: Option<String>,
     /// The group or channel to erase.
     conversation_id: Option<String>,
@@ -172,9 +172,12 @@ impl Api<'_> {
                 return Err(bad_request("exactly one of user_id and conversation_id is required"));
             }
         };
+        naming::check_exist(&self.shared.context, self.tenant, job.user.as_slice()).await?;
         let named = job.user.iter().cloned().collect();
         let unknown_user_ids = unknown_users::find(self.shared, self.tenant, named).await;
-        self.accept(job, by, unknown_user_ids).await
+        let has_user = job.user.is_some();
+        let reply = self.accept(job, by, unknown_user_ids).await?;
+        Ok(if has_user { reply.header(ERASED_HEADER, "reload") } else { reply })
     }
 
     fn user_job(&self, user: UserId) -> Result<Job, Refusal> {

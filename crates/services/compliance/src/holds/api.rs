@@ -120,6 +120,8 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
     let tenant = &actor.tenant;
     let scope = request.scope(&shared.context.world, tenant)?;
     Box::pin(require_tenant(shared, tenant)).await?;
+    let named: Vec<_> = request.user_ids.iter().filter_map(|id| UserId::new(id).ok()).collect();
+    service::naming::check_exist(&shared.context, tenant, &named).await?;
     if live(shared, tenant).await?.len() >= HOLDS_MAX {
         let message = format!("a tenant can have at most {HOLDS_MAX} legal holds");
         return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
@@ -145,8 +147,7 @@ async fn place(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         return Err(refusal);
     }
     ledger::record(shared, tenant, &hold).await?;
-    let named = request.user_ids.iter().filter_map(|id| UserId::new(id).ok()).collect();
-    let unknown_user_ids = unknown_users::find(shared, tenant, named).await;
+    let unknown_user_ids = unknown_users::find(shared, tenant, named.into_iter().collect()).await;
     Ok(Reply::json(202, &LegalHold { unknown_user_ids, ..LegalHold::new(hold, &scope) }))
 }
 

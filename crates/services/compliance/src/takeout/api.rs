@@ -108,7 +108,10 @@ async fn create(shared: &Shared, mut call: Call) -> Result<Reply, Refusal> {
         (Some(user), None) => {
             call.require(Action::ExportUsers)?;
             let user = UserId::new(user).ok().filter(|user| !user.is_erased());
-            Input::User { user: user.ok_or_else(|| bad_request("user_id: invalid id"))?, devices }
+            let user = user.ok_or_else(|| bad_request("user_id: invalid id"))?;
+            service::naming::check_exist(&shared.context, tenant, std::slice::from_ref(&user))
+                .await?;
+            Input::User { user, devices }
         }
         (None, Some(hold)) => call.require(Action::ManageHolds).map(|()| Input::Hold(hold))?,
         (Some(_), Some(_)) => return Err(bad_request("user_id and legal_hold_id are exclusive")),

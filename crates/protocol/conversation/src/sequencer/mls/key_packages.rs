@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, format_smolstr};
-use wire::command::{Actor, Answer, DeviceKeys, KeyPackage, Publication, Refusal};
+use wire::command::{Actor, Answer, DeviceKeys, KeyPackage, NamedUser, Publication, Refusal};
 use wire::limits::{KEY_PACKAGES_PER_DEVICE, MLS_DEVICES_PER_USER};
-use wire::{DeviceId, ErrorCode};
+use wire::{DeviceId, ErrorCode, UserId};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::entries::{Entry, Value, Write, write};
@@ -26,6 +26,10 @@ const DEVICE_PREFIX: &str = "mls/device/";
 const SLOT_PREFIX: &str = "mls/package/";
 /// Number of used-up packages that are remembered, so that uploading one again has no effect.
 const SPENT_MAX: usize = 512;
+/// A claimer who has this many of a device's remembered packages gets none of its last [`RESERVE`].
+/// Together they are one upload of an SDK.
+const CLAIMER_SHARE: usize = 16;
+const RESERVE: usize = 4;
 /// Maximum number of device records, including those of inactive devices.
 const RECORDS_MAX: usize = 4 * MLS_DEVICES_PER_USER;
 /// Maximum time after its upload for which a single-use package is handed out.
@@ -49,6 +53,14 @@ struct Slot {
     hash: u64,
     /// `None` once it has been claimed.
     package: Option<KeyPackage>,
+    /// Who claimed it, unless that was its owner. See [`claimer_hash`].
+    #[serde(default)]
+    claimer: Option<u64>,
+}
+
+/// Identifies a claimer of one device's packages without their id, which an erasure would not find.
+fn claimer_hash(device: &DeviceId, claimer: &UserId) -> u64 {
+    xxh3_64(format!("{device}\0{claimer}").as_bytes())
 }
 
 impl Value for DeviceRecord {
@@ -67,6 +79,8 @@ struct Stock {
     /// The keys of the slots whose packages can never be claimed.
     spent: Vec<SmolStr>,
     hashes: BTreeSet<u64>,
+    /// The [`Slot::claimer`] of each claimed package.
+    claimers: Vec<u64>,
     now_ms: u64,
 }
 
@@ -81,6 +95,15 @@ impl Stock {
 
     fn available(&self, device: &DeviceId) -> usize {
         self.claimable.get(device).map_or(0, Vec::len)
+    }
+
+    /// Returns the single-use package that a claimer receives next.
+    fn next_for(&self, device: &DeviceId, claimer: Option<u64>) -> Option<&Entry<Slot>> {
+        let taken = self.claimers.iter().filter(|it| Some(**it) == claimer).count();
+        if taken >= CLAIMER_SHARE && self.available(device) <= RESERVE {
+            return None;
+        }
+        self.claimable.get(device)?.first()
     }
 
     fn is_active(&self, record: &DeviceRecord) -> bool {
@@ -171,7 +194,8 @@ impl Conversation {
                 package.expires_at_ms.min(context.now_ms + SINGLE_USE_AGE_MS_MAX);
             let (device, incarnation) = (record.device.clone(), record.incarnation);
             let hash = xxh3_64(&package.message);
-            writes.push(write(key, &Slot { device, incarnation, hash, package: Some(package) }));
+            let slot = Slot { device, incarnation, hash, package: Some(package), claimer: None };
+            writes.push(write(key, &slot));
         }
         self.table.check_room(&writes)?;
         let answer = Answer::Published(Box::new(stock.describe(&record, available)));
@@ -195,14 +219,24 @@ impl Conversation {
     }
 
     /// Takes the oldest package of each device that may be added, or else its last-resort package.
-    pub(super) fn decide_claim(&self, context: DecisionContext<'_>, actor: &Actor) -> MlsDecision {
+    /// A blocked claimer gets none, and no error, so that they can still add a group's other members.
+    pub(super) fn decide_claim(
+        &self,
+        context: DecisionContext<'_>,
+        actor: &Actor,
+        owner: &UserId,
+    ) -> MlsDecision {
+        if self.named(owner, &actor.user) == NamedUser::Blocking {
+            return self.write_all(context, actor, Vec::new(), Answer::Claimed(Vec::new()));
+        }
         let (stock, mut writes, mut claimed) = (self.stock(context), Vec::new(), Vec::new());
         let identity_key = self.identity().map(|it| it.key);
         let records = stock.records.iter().map(|it| &it.value);
         for record in records.filter(|it| it.identity_key == identity_key) {
-            let slot = stock.claimable.get(&record.device).and_then(|slots| slots.first());
+            let claimer = (actor.user != *owner).then(|| claimer_hash(&record.device, &actor.user));
+            let slot = stock.next_for(&record.device, claimer);
             if let Some(Entry { key, value, .. }) = slot {
-                writes.push(write(key.clone(), &Slot { package: None, ..value.clone() }));
+                writes.push(write(key.clone(), &Slot { package: None, claimer, ..value.clone() }));
             }
             let package =
                 slot.and_then(|it| it.value.package.as_ref()).or(stock.last_resort(record));
@@ -214,8 +248,9 @@ impl Conversation {
     fn stock(&self, context: DecisionContext<'_>) -> Stock {
         let (records, slots) = (self.decode(DEVICE_PREFIX), self.decode::<Slot>(SLOT_PREFIX));
         let hashes = slots.iter().map(|it| it.value.hash).collect();
+        let claimers = slots.iter().filter_map(|it| it.value.claimer).collect();
         let (claimable, spent, now_ms) = (BTreeMap::new(), Vec::new(), context.now_ms);
-        let mut stock = Stock { records, claimable, spent, hashes, now_ms };
+        let mut stock = Stock { records, claimable, spent, hashes, claimers, now_ms };
         for slot in slots {
             let Slot { device, incarnation, package, .. } = &slot.value;
             let is_valid = package.as_ref().is_some_and(|it| it.expires_at_ms > now_ms)
