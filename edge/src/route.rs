@@ -227,7 +227,10 @@ impl<F: Feed> Route<F> {
         self.locate(conversation, &request);
         let started = Instant::now();
         let deadline = started + self.env.limits.home_deadline;
-        let is_message = matches!(request, OwnerRequest::Command(_, UserCommand::Send(_), _));
+        let is_message = matches!(
+            request,
+            OwnerRequest::Command(_, UserCommand::Send(_) | UserCommand::SendAfter { .. }, _)
+        );
         let refused = {
             let _guard = self.lock_shared();
             let link = self.link(&self.homes.shard_of(&conversation));

@@ -359,9 +359,10 @@ fn check_user_command(
             record.is_some_and(|plain| [plain, plain.encrypted()].contains(id))
                 && shard.is_none_or(|it| it.zone == id.shard.zone && world.has_shard(&it))
         }
-        UserCommand::Send(_) | UserCommand::Amend { .. } | UserCommand::Pin { .. } => {
-            id.kind != ConversationKind::User
-        }
+        UserCommand::Send(_)
+        | UserCommand::SendAfter { .. }
+        | UserCommand::Amend { .. }
+        | UserCommand::Pin { .. } => id.kind != ConversationKind::User,
         UserCommand::Mls(MlsCommand::Claim(user)) => {
             world.user_stream_id(&actor.tenant, user) == Some(*id)
         }

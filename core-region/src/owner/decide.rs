@@ -90,7 +90,8 @@ impl Decider {
         if let Command::Mesh(MeshCommand::Write(write)) = &command {
             entry.measure_table(write.may_split);
         }
-        let is_send = matches!(command, Command::User(UserCommand::Send(_)));
+        let is_send =
+            matches!(command, Command::User(UserCommand::Send(_) | UserCommand::SendAfter { .. }));
         let is_advisory = matches!(command, Command::DryRun { is_confirmed: false, .. });
         let outcome =
             if matches!(command, Command::Mesh(MeshCommand::Move { .. } | MeshCommand::UnpinHome))

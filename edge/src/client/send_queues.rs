@@ -17,6 +17,8 @@ use crate::send_metrics::SendAttempt;
 
 pub(crate) struct QueuedCommand {
     pub(crate) command: UserCommand,
+    /// Turns a send into [`UserCommand::SendAfter`] once it has passed the edge's checks.
+    pub(crate) predecessor: Option<ClientMsgId>,
     /// The span of the client's request.
     pub(crate) parent: Option<TraceContext>,
     pub(crate) attempt: Option<Arc<SendAttempt>>,

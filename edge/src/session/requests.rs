@@ -16,7 +16,7 @@ use wire::client::{Request, RequestError};
 use wire::command::{Answer, Query, Refusal, UserCommand};
 use wire::signal::{Signal, TypingDraft};
 use wire::trace::TraceParent;
-use wire::{ConversationId, Durability, ErrorCode, MessageId, UserId};
+use wire::{ClientMsgId, ConversationId, Durability, ErrorCode, MessageId, UserId};
 
 use super::Sessions;
 use super::{resume, sends};
@@ -51,12 +51,15 @@ pub(crate) struct TracedRequest {
     pub(crate) request: Request,
     /// The client's `traceparent`, if it sent one.
     pub(crate) parent: Option<TraceParent>,
+    /// For a message, the one that the home must have accepted first.
+    pub(crate) predecessor: Option<ClientMsgId>,
 }
 
 /// A message or amendment on its way to the home.
 struct Submission {
     conversation: ConversationId,
     command: UserCommand,
+    predecessor: Option<ClientMsgId>,
     echo: Echo,
     /// Set for new messages.
     message_id: Option<MessageId>,
@@ -78,7 +81,8 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
             return reject(session, error);
         }
     };
-    handle_request(sessions, session, TracedRequest { request, parent }, is_first, &WEBSOCKET)
+    let traced = TracedRequest { request, parent, predecessor: None };
+    handle_request(sessions, session, traced, is_first, &WEBSOCKET)
 }
 
 /// Handles a parsed request, and counts it at `entry_point`.
@@ -137,7 +141,7 @@ fn dispatch(
     is_first: bool,
     timer: Timer,
 ) -> Handled {
-    let TracedRequest { request: Request { id, body }, parent } = traced;
+    let TracedRequest { request: Request { id, body }, parent, predecessor } = traced;
     let mut outcome = Outcome::Ok;
     let mut handled = Handled::Request;
     match body {
@@ -151,7 +155,8 @@ fn dispatch(
             let message_id =
                 Some(MessageId::derive(&conversation, &session.actor.user, &draft.client_msg_id));
             let command = UserCommand::Send(draft);
-            let submission = Submission { conversation, command, echo, message_id, span, timer };
+            let submission =
+                Submission { conversation, command, predecessor, echo, message_id, span, timer };
             submit_command(sessions, session, submission);
             return handled;
         }
@@ -163,8 +168,15 @@ fn dispatch(
             };
             let command = UserCommand::Amend { client_msg_id, seq, amendment };
             let span = Span::request("message.amend", &sessions.env.node, parent);
-            let submission =
-                Submission { conversation, command, echo, message_id: None, span, timer };
+            let submission = Submission {
+                conversation,
+                command,
+                predecessor,
+                echo,
+                message_id: None,
+                span,
+                timer,
+            };
             submit_command(sessions, session, submission);
             return handled;
         }
@@ -394,7 +406,8 @@ async fn renew_token(
 
 /// Sends the home a command whose response is a `message.ack`.
 fn submit_command(sessions: &Arc<Sessions>, session: &Arc<Session>, submission: Submission) {
-    let Submission { conversation, mut command, echo, message_id, mut span, timer } = submission;
+    let Submission { conversation, mut command, predecessor, echo, message_id, mut span, timer } =
+        submission;
     let attempt = message_id.map(|id| {
         let attempt = Arc::new(sessions.env.sends.start());
         let home = sessions.route.homes.shard_of(&conversation).home;
@@ -422,7 +435,7 @@ fn submit_command(sessions: &Arc<Sessions>, session: &Arc<Session>, submission: 
         sessions,
         session,
         conversation,
-        QueuedCommand { command, parent, attempt, reply },
+        QueuedCommand { command, predecessor, parent, attempt, reply },
     );
 }
 

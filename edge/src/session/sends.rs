@@ -72,7 +72,13 @@ fn forward(
     conversation: ConversationId,
     queued: QueuedCommand,
 ) {
-    let request = OwnerRequest::Command(session.actor.clone(), queued.command, queued.parent);
+    let command = match (queued.command, queued.predecessor) {
+        (UserCommand::Send(draft), Some(predecessor)) => {
+            UserCommand::SendAfter { predecessor, draft }
+        }
+        (command, _) => command,
+    };
+    let request = OwnerRequest::Command(session.actor.clone(), command, queued.parent);
     sessions.route.submit(conversation, request, queued.reply);
 }
 

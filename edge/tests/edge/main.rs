@@ -15,6 +15,7 @@ mod http;
 mod http2;
 mod http_transport;
 mod links;
+mod mqtt;
 mod newer;
 mod overload;
 mod owner;

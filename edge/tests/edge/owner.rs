@@ -47,6 +47,10 @@ pub(crate) struct Homes {
     pub(crate) refuse_settings: bool,
     /// If set, so do queries for the list of a user's conversations.
     pub(crate) refuse_inbox: bool,
+    /// If set, so do queries for history and heads.
+    pub(crate) refuse_history: bool,
+    /// Number of commands to reject with a retryable error.
+    pub(crate) refused_commands: usize,
     /// If set, frames are encoded as in the next minor version.
     pub(crate) newer: bool,
     /// If set, edges are redirected to this node as the owner.
@@ -139,6 +143,11 @@ impl Owner {
                 homes.commands.push((rid, command.clone()));
                 if homes.ignore_commands {
                     return None;
+                }
+                if homes.refused_commands > 0 {
+                    homes.refused_commands -= 1;
+                    let result = Err(Refusal::new(wire::ErrorCode::Overloaded, "try again"));
+                    return Some(FromOwner::Reply { rid, result });
                 }
                 let result = homes.command(&self.world, &actor, conversation, command);
                 (!homes.drop_replies).then_some(FromOwner::Reply { rid, result })
@@ -387,6 +396,7 @@ impl Homes {
         query: Query,
     ) -> Result<Answer, Refusal> {
         if (self.refuse_settings && matches!(query, Query::Person { .. }))
+            || (self.refuse_history && matches!(query, Query::History { .. }))
             || (self.refuse_inbox
                 && matches!(query, Query::Inbox { .. } | Query::InboxEntry { .. }))
         {

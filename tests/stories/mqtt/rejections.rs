@@ -2,7 +2,7 @@
 
 use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::mqtt::{self, AUTH, Connect, DISCONNECT, Mqtt, VERSIONS, packet, string};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Chat, address};
 use crate::user::sign_in;
@@ -51,7 +51,7 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
         let v5 = [0x87, 0xa2, 0x9e, 0x8f, 1];
         assert_eq!(reasons, if version == 5 { v5 } else { [0x80, 0x80, 0x80, 0x80, 1] });
 
-        permanent_errors_are_acknowledged(open().await, &chat.topic, &foreign.topic).await;
+        permanent_errors_are_reported(&open, &chat.topic, &foreign.topic).await;
 
         let publish =
             |flags, body: &[u8]| mqtt::publish((version, flags, 1), &chat.topic, &[], body);
@@ -97,11 +97,12 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
     }
     assert_eq!(chat.bodies(3).await, ["earlier", "retained", "earlier"]);
     assert!(foreign.bodies(0).await.is_empty());
-    assert_eq!(mesh.counter("hearth_mqtt_discarded_total").await, 6);
+    assert_eq!(mesh.counter("hearth_mqtt_discarded_total").await, 18);
 }
 
-async fn permanent_errors_are_acknowledged(mut bob: Mqtt, own: &str, foreign: &str) {
+async fn permanent_errors_are_reported(open: &impl AsyncFn() -> Mqtt, own: &str, foreign: &str) {
     const RETRANSMISSION: u8 = 0x0a;
+    let mut bob = open().await;
     bob.subscribe(&[("u", 1)]).await;
     let long = vec![b'x'; 200_000];
     let cases: [(&str, &[u8], u8, &str); 6] = [
@@ -124,6 +125,37 @@ async fn permanent_errors_are_acknowledged(mut bob: Mqtt, own: &str, foreign: &s
         }
     }
     bob.ping().await;
+    if bob.version == 5 {
+        return;
+    }
+    // Without `u`, only a close can report the error.
+    for (topic, payload, _, code) in cases {
+        for flags in [0x02, 0] {
+            let mut unsubscribed = open().await;
+            unsubscribed.write(&mqtt::publish((4, flags, 7), topic, &[], payload)).await;
+            assert!(unsubscribed.until_closed().await.is_empty(), "{code}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_3_pipeline_stores_exactly_the_messages_that_it_acknowledges() {
+    let mesh = Mesh::for_load_with("one-region", &["--no-services"]);
+    let chat = Chat::new(&mesh).await;
+    let unanswerable = json!({"client_msg_id": "reply", "body": "x", "reply_to": 9}).to_string();
+    // The edge rejects the empty message, and the home the reply.
+    for (first, rejected) in [("a", ""), ("b", &unanswerable)] {
+        let connect = Connect::new(4, first, &chat.bob);
+        let (mut bob, _) = Mqtt::session(&address(&mesh, 0), &connect).await;
+        let publish = |(id, body): (u16, &str)| {
+            mqtt::publish((4, 0x02, id), &chat.topic, &[], body.as_bytes())
+        };
+        bob.write(&(1..).zip([first, rejected, "last"]).flat_map(publish).collect::<Vec<_>>())
+            .await;
+        let acknowledged: Vec<_> = bob.until_closed().await.iter().map(|it| it.id).collect();
+        assert_eq!(acknowledged, [Some(1)]);
+    }
+    assert_eq!(chat.bodies(2).await, ["a", "b"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

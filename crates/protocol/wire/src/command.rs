@@ -116,9 +116,8 @@ impl Command {
     #[must_use]
     pub fn client_msg_id(&self) -> Option<&ClientMsgId> {
         match self {
-            Self::User(UserCommand::Send(draft)) | Self::Mesh(MeshCommand::Post(draft)) => {
-                Some(&draft.client_msg_id)
-            }
+            Self::User(UserCommand::Send(draft) | UserCommand::SendAfter { draft, .. })
+            | Self::Mesh(MeshCommand::Post(draft)) => Some(&draft.client_msg_id),
             Self::User(
                 UserCommand::Amend { client_msg_id, .. }
                 | UserCommand::RemoveReactions { client_msg_id, .. },

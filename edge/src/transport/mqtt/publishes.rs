@@ -2,7 +2,10 @@
 //!
 //! They are submitted and acknowledged in the order of arrival (section 4.6). Common clients never
 //! retry after a negative PUBACK, and always after a disconnect. A message that may succeed later
-//! therefore waits here, and one that cannot gets a PUBACK.
+//! therefore waits here. One that cannot gets a PUBACK only if the client also learns of the error.
+//!
+//! Each message names its predecessor in the conversation, if that has no result yet. The home rejects
+//! it unless it has accepted the predecessor, so no message overtakes one that has failed.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,10 +32,6 @@ use crate::outbox::encoded::Encoded;
 use crate::outbox::frame::{self, Echo};
 use crate::session::requests::TracedRequest;
 
-/// A message that has had no response for this long holds back the others of its conversation. It may
-/// time out, and they would overtake its retry.
-const STALL_MS: u64 = 1_000;
-
 #[derive(Default)]
 pub(crate) struct Publishes {
     pending: VecDeque<Pending>,
@@ -41,16 +40,18 @@ pub(crate) struct Publishes {
     /// The messages below this request ID were pending when an attempt failed. More failures are
     /// likely, so each of them holds back the others of its conversation.
     serial_until: u64,
-    /// See [`Self::expect_retransmission`].
-    discards_qos_1: bool,
+    /// From this request ID on, unsubmitted QoS 1 messages are left for the client to send again.
+    discard_from: Option<u64>,
 }
 
 struct Pending {
     origin: Origin,
     /// `None` if the message is invalid.
     request: Option<Box<(Draft, Option<TraceParent>)>>,
-    /// The time of submission, while a response is awaited.
-    submitted_ms: Option<u64>,
+    /// Whether a response is awaited.
+    is_submitted: bool,
+    /// Whether the last attempt named a predecessor.
+    has_predecessor: bool,
     result: Option<Result<AckPayload, Refusal>>,
 }
 
@@ -83,7 +84,23 @@ impl Publishes {
     /// Discards unsubmitted QoS 1 messages from now on. The client has resumed its session on another
     /// connection, where it must send them again (section 4.4).
     pub(super) fn expect_retransmission(&mut self) {
-        self.discards_qos_1 = true;
+        self.discard_from = Some(0);
+    }
+
+    /// Discards the unsubmitted QoS 1 messages behind the first rejected one, because the connection
+    /// is about to close. Returns whether there is a rejected one.
+    pub(super) fn stop_at_rejection(&mut self) -> bool {
+        let rejected = self.pending.iter().position(|it| matches!(it.result, Some(Err(_))));
+        let Some(index) = rejected else { return false };
+        let number = self.first + index as u64;
+        self.discard_from = Some(self.discard_from.map_or(number, |from| from.min(number)));
+        true
+    }
+
+    fn is_discarded(&self, number: u64, pending: &Pending) -> bool {
+        self.discard_from.is_some_and(|from| number >= from)
+            && pending.is_unsubmitted()
+            && pending.origin.packet_id.is_some()
     }
 
     /// Queues a message. Returns whether it is valid.
@@ -110,37 +127,45 @@ impl Publishes {
             Err(refusal) => (None, Some(Err(refusal))),
         };
         let is_valid = request.is_some();
-        self.pending.push_back(Pending { origin, request, submitted_ms: None, result });
+        self.pending.push_back(Pending {
+            origin,
+            request,
+            is_submitted: false,
+            has_predecessor: false,
+            result,
+        });
         Ok(is_valid)
     }
 
     /// Returns the next request to submit.
-    pub(super) fn next_request(&mut self, now_ms: u64) -> Option<TracedRequest> {
-        let mut stalled = Vec::new();
-        for (number, pending) in (self.first..).zip(&self.pending) {
-            if let Some(submitted_ms) = pending.submitted_ms
-                && (number < self.serial_until || now_ms >= submitted_ms + STALL_MS)
-            {
-                stalled.push((number, pending.origin.conversation));
-            }
-        }
+    pub(super) fn next_request(&mut self) -> Option<TracedRequest> {
+        let numbered = || (self.first..).zip(&self.pending);
         // A later message may be waiting for the retry of this one, so it must not hold that back.
         let is_held = |number: u64, conversation: Option<ConversationId>| {
-            stalled.iter().any(|&(other, id)| other < number && id == conversation)
+            let mut serial =
+                numbered().take_while(|(other, _)| *other < number.min(self.serial_until));
+            serial.any(|(_, it)| it.is_submitted && it.origin.conversation == conversation)
         };
-        let (number, pending) = (self.first..)
-            .zip(&mut self.pending)
-            .filter(|(_, it)| !(self.discards_qos_1 && it.is_waiting_at_qos_1()))
-            .find(|(number, it)| {
-                it.is_unsubmitted() && !is_held(*number, it.origin.conversation)
-            })?;
-        pending.submitted_ms = Some(now_ms);
+        let index = numbered().position(|(number, it)| {
+            it.is_unsubmitted()
+                && !self.is_discarded(number, it)
+                && !is_held(number, it.origin.conversation)
+        })?;
+        let conversation = self.pending[index].origin.conversation?;
+        let mut earlier = self.pending.range(..index);
+        let predecessor = earlier
+            .rfind(|it| it.result.is_none() && it.origin.conversation == Some(conversation))
+            .and_then(|it| it.origin.client_msg_id.clone());
+        let pending = &mut self.pending[index];
+        pending.is_submitted = true;
+        pending.has_predecessor = predecessor.is_some();
         let (draft, parent) = pending.request.as_deref()?.clone();
-        let body = RequestBody::Send { conversation: pending.origin.conversation?, draft };
-        Some(TracedRequest { request: Request { id: Some(number.to_string()), body }, parent })
+        let id = Some((self.first + index as u64).to_string());
+        let request = Request { id, body: RequestBody::Send { conversation, draft } };
+        Some(TracedRequest { request, parent, predecessor })
     }
 
-    /// Records the response to a request. Returns a delay if it must be submitted again.
+    /// Records the response to a request. Returns a delay if submissions must pause.
     pub(super) fn complete(
         &mut self,
         re: &str,
@@ -148,7 +173,13 @@ impl Publishes {
     ) -> Option<Duration> {
         let index = re.parse::<u64>().ok()?.checked_sub(self.first)?;
         let pending = self.pending.get_mut(usize::try_from(index).ok()?)?;
-        pending.submitted_ms = None;
+        pending.is_submitted = false;
+        if pending.has_predecessor
+            && result.as_ref().is_err_and(|it| it.code == ErrorCode::Conflict)
+        {
+            self.serial_until = self.first + self.pending.len() as u64;
+            return None;
+        }
         // After an internal error the outcome is unknown, so no PUBACK would be true.
         if let Err(Refusal { code, retry_after_ms, .. }) = result
             && (code.is_retryable() || code == ErrorCode::Internal)
@@ -165,7 +196,7 @@ impl Publishes {
 
     /// Removes the first message if it has its result.
     pub(super) fn pop_finished(&mut self) -> Option<Finished> {
-        while self.discards_qos_1 && self.pending.front()?.is_waiting_at_qos_1() {
+        while self.is_discarded(self.first, self.pending.front()?) {
             self.pending.pop_front();
             self.first += 1;
         }
@@ -181,12 +212,8 @@ impl Publishes {
 }
 
 impl Pending {
-    fn is_waiting_at_qos_1(&self) -> bool {
-        self.is_unsubmitted() && self.origin.packet_id.is_some()
-    }
-
     fn is_unsubmitted(&self) -> bool {
-        self.submitted_ms.is_none() && self.result.is_none()
+        !self.is_submitted && self.result.is_none()
     }
 }
 
@@ -297,11 +324,23 @@ mod tests {
     fn a_retry_does_not_wait_for_a_later_message() {
         let mut publishes = Publishes::default();
         (0..3).for_each(|_| push(&mut publishes));
-        let first = publishes.next_request(0).unwrap().request;
-        publishes.next_request(0).unwrap();
+        let first = publishes.next_request().unwrap().request;
+        publishes.next_request().unwrap();
         publishes.complete("0", Err(Refusal::new(ErrorCode::CheckUnavailable, "")));
-        assert_eq!(publishes.next_request(STALL_MS).unwrap().request, first);
-        assert!(publishes.next_request(STALL_MS).is_none());
+        assert_eq!(publishes.next_request().unwrap().request, first);
+        assert!(publishes.next_request().is_none());
+    }
+
+    #[test]
+    fn a_message_whose_predecessor_was_rejected_is_submitted_again_without_it() {
+        let mut publishes = Publishes::default();
+        (0..2).for_each(|_| push(&mut publishes));
+        assert_eq!(publishes.next_request().unwrap().predecessor, None);
+        let first = publishes.pending[0].origin.client_msg_id.clone();
+        assert_eq!(publishes.next_request().unwrap().predecessor, first);
+        publishes.complete("0", Err(Refusal::new(ErrorCode::BadRequest, "")));
+        publishes.complete("1", Err(Refusal::new(ErrorCode::Conflict, "")));
+        assert_eq!(publishes.next_request().unwrap().predecessor, None);
     }
 
     #[test]
@@ -310,22 +349,21 @@ mod tests {
         for code in [Draining, HomeUnavailable, Internal, Overloaded, RateLimited] {
             let mut publishes = Publishes::default();
             push(&mut publishes);
-            let first = publishes.next_request(0).unwrap().request;
+            let first = publishes.next_request().unwrap().request;
             push(&mut publishes);
-            assert!(publishes.next_request(STALL_MS).is_none());
             assert_eq!(publishes.complete("0", Err(Refusal::new(code, ""))), Some(RETRY_MIN));
             assert!(publishes.pop_finished().is_none());
-            assert_eq!(publishes.next_request(STALL_MS).unwrap().request, first);
+            assert_eq!(publishes.next_request().unwrap().request, first);
             if code != RateLimited {
-                assert!(publishes.next_request(STALL_MS).is_none(), "the retry may fail too");
+                assert!(publishes.next_request().is_none(), "the retry may fail too");
             }
             let rejected = || Err(Refusal::new(ErrorCode::Blocked, ""));
             assert_eq!(publishes.complete("0", rejected()), None);
-            assert_ne!(publishes.next_request(STALL_MS).unwrap().request.body, first.body);
+            assert_ne!(publishes.next_request().unwrap().request.body, first.body);
             assert_eq!(publishes.complete("1", rejected()), None);
             for _ in 0..2 {
                 push(&mut publishes);
-                assert!(publishes.next_request(STALL_MS).is_some(), "pipelining resumes");
+                assert!(publishes.next_request().is_some(), "pipelining resumes");
             }
         }
     }

@@ -20,9 +20,10 @@ use wire::command::Refusal;
 
 use super::deliveries::{Deliveries, Frame};
 use super::link::Link;
-use super::packet::{Decoder, Packet, encode};
+use super::packet::{Decoder, Packet, Version, encode};
 use super::publishes::Publishes;
 use super::stored::{Checkpoints, Record};
+use super::topics::Topic;
 use crate::admission::pacing::{INBOUND_WEIGHT, LARGE_FRAME_BYTES};
 use crate::client::{RESUMED_ELSEWHERE, Session};
 use crate::outbox::Bound;
@@ -215,10 +216,20 @@ impl Pump {
         let bytes_max =
             if self.state.is_terse { 0 } else { self.state.deliveries.packet_bytes_max };
         let version = self.decoder.version();
+        // A PUBACK of version 3.1.1 has no reason code, so without `u` it would report a success.
+        let closes_on_error = version == Version::V3
+            && self.state.deliveries.subscriptions.get(Topic::User).is_none();
+        if closes_on_error && self.state.publishes.stop_at_rejection() {
+            self.input_end
+                .get_or_insert_with(|| Box::new(End::Rejected(Reason::UnspecifiedError, None)));
+        }
         while let Some(finished) = self.state.publishes.pop_finished() {
             self.response_wait.set(self.input_end.is_some().then_some(RESPONSE_TIMEOUT));
             if let Some(error) = finished.unreported_error(version) {
                 metrics::counter!("hearth_mqtt_discarded_total").increment(1);
+                if closes_on_error {
+                    continue;
+                }
                 self.out.extend(self.state.deliveries.report(version, &error).unwrap_or_default());
             }
             self.out.extend(finished.puback(version, bytes_max).unwrap_or_default());
@@ -328,7 +339,11 @@ impl Pump {
             }
             Packet::Auth { token } => {
                 let (id, body) = (Some(AUTH_REQUEST.to_owned()), RequestBody::RenewToken { token });
-                let request = TracedRequest { request: Request { id, body }, parent: None };
+                let request = TracedRequest {
+                    request: Request { id, body },
+                    parent: None,
+                    predecessor: None,
+                };
                 handle_request(&self.shared.sessions, &self.session, request, false, &MQTT);
                 return Ok(false);
             }
@@ -351,7 +366,7 @@ impl Pump {
         if self.submit_pause.is_running(cx) {
             return false;
         }
-        let Some(request) = self.state.publishes.next_request(self.shared.env.now_ms()) else {
+        let Some(request) = self.state.publishes.next_request() else {
             return false;
         };
         // The edge paces these requests itself, so one over the rate limit is no sign of a flood.

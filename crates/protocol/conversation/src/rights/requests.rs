@@ -34,7 +34,9 @@ impl Action {
             }
             UserCommand::CreateGroup { .. } => Self::CreateGroup,
             UserCommand::OpenDirect { .. } | UserCommand::PlaceDirect { .. } => Self::OpenDirect,
-            UserCommand::Send(_) | UserCommand::Stream { .. } => Self::Post,
+            UserCommand::Send(_) | UserCommand::SendAfter { .. } | UserCommand::Stream { .. } => {
+                Self::Post
+            }
             UserCommand::Amend { amendment, .. } => match amendment {
                 Amendment::Edit(_) => Self::Edit,
                 Amendment::Delete => Self::DeleteOwn,

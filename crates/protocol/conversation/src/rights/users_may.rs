@@ -60,6 +60,7 @@ pub fn check_command(
         }
         UserCommand::JoinOpen { is_automatic } => check_if(!is_automatic, Ability::Lookup),
         UserCommand::Send(_)
+        | UserCommand::SendAfter { .. }
         | UserCommand::Register
         | UserCommand::SignIn
         | UserCommand::AdoptName(_)

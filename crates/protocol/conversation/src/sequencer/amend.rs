@@ -48,7 +48,7 @@ impl Conversation {
             Command::Mesh(_) | Command::Unknown(_) => return None,
         };
         let (seq, user) = match command {
-            UserCommand::Send(draft) => {
+            UserCommand::Send(draft) | UserCommand::SendAfter { draft, .. } => {
                 self.role_of(&actor.user)?;
                 let first = self.first_attempt(&actor.user, draft);
                 let first = first.and_then(|it| self.missing_message(it.seq, None));

@@ -138,6 +138,9 @@ impl Conversation {
         }
         match command {
             UserCommand::Send(draft) => self.decide_send(context, caller, draft, stored),
+            UserCommand::SendAfter { predecessor, draft } => {
+                self.decide_send_after(context, caller, &predecessor, draft, stored)
+            }
             UserCommand::CreateGroup { name, members, settings, follows_members } => {
                 self.decide_group(context, actor, name, members, settings, follows_members)
             }
@@ -353,6 +356,25 @@ impl Conversation {
                 unknown: UnknownFields::default(),
             }),
         ))
+    }
+
+    /// A retry and a permanent error do not depend on the predecessor. If that has only left the
+    /// cache, the sender tries again without naming it.
+    fn decide_send_after(
+        &self,
+        context: DecisionContext<'_>,
+        caller: Caller<'_>,
+        predecessor: &ClientMsgId,
+        draft: Draft,
+        stored: Option<&DedupeEntry>,
+    ) -> Result<Decision, Refusal> {
+        let is_next = self.dedupe.find(&caller.actor.user, predecessor).is_some();
+        let decision = self.decide_send(context, caller, draft, stored)?;
+        if !is_next && matches!(decision, Decision::Commit(_)) {
+            let message = "the sender's previous message has not been accepted";
+            return Err(Refusal::new(ErrorCode::Conflict, message));
+        }
+        Ok(decision)
     }
 
     /// Validates a request to create this group, which must not exist yet.

@@ -38,6 +38,14 @@ pub enum UserCommand {
     },
     /// Sends a message.
     Send(Draft),
+    /// Sends a message of a pipeline. Fails with `conflict` unless the owner has recently accepted
+    /// its predecessor.
+    SendAfter {
+        /// The sender's previous message, which was still in flight.
+        predecessor: ClientMsgId,
+        /// The message.
+        draft: Draft,
+    },
     /// Changes the members of a group atomically.
     ChangeMembers {
         /// Users to add as members.
@@ -233,6 +241,7 @@ impl UserCommand {
             Self::OpenDirect { with } => pack(2, with, out),
             Self::PlaceDirect { with, shard } => pack(8, &(with, shard), out),
             Self::Send(draft) => pack_record(3, draft, out),
+            Self::SendAfter { predecessor, draft } => pack(189, &(predecessor, draft), out),
             Self::ChangeMembers { add, remove, roles, barred } => {
                 pack(4, &(add, remove, roles, barred), out)
             }
@@ -283,6 +292,10 @@ impl UserCommand {
                 Self::PlaceDirect { with, shard }
             }
             3 => Self::Send(fields.record()?),
+            189 => {
+                let (predecessor, draft) = fields.fields()?;
+                Self::SendAfter { predecessor, draft }
+            }
             4 => {
                 let (add, remove, roles) = fields.fields()?;
                 Self::ChangeMembers { add, remove, roles, barred: fields.optional()? }

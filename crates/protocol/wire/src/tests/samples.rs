@@ -387,6 +387,10 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("create-group", group.into()),
         ("open-direct", UserCommand::OpenDirect { with: user("bob") }.into()),
         ("send", UserCommand::Send(draft()).into()),
+        (
+            "send-after",
+            UserCommand::SendAfter { predecessor: draft().client_msg_id, draft: draft() }.into(),
+        ),
         ("change-members", UserCommand::change_members(add, remove, roles).into()),
         ("edit", amend(Amendment::Edit(draft().into()))),
         ("delete", amend(Amendment::Delete)),

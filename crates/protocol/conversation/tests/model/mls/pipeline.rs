@@ -1,5 +1,5 @@
-//! Explores a pipeline of encrypted messages whose frames are lost, delayed and repeated, while the
-//! shard is taken over.
+//! Explores a pipeline of messages whose frames are lost, delayed and repeated, while the shard is
+//! taken over. An SDK names a predecessor in the MLS message, and an edge in the command.
 
 use wire::command::{Draft, UserCommand};
 use wire::message::Body;
@@ -21,13 +21,15 @@ enum Action {
 struct Pipeline {
     /// The mutant, in which the owner does not learn of predecessors.
     ignores_predecessors: bool,
+    /// Whether predecessors are named by [`UserCommand::SendAfter`].
+    is_edge: bool,
 }
 
 fn accepted(shard: &State) -> usize {
     shard.changes().filter(|change| change.event.message().is_some()).count()
 }
 
-fn send(shard: &mut State, number: usize, predecessor: Option<usize>) -> bool {
+fn draft(shard: &State, number: usize, predecessor: Option<usize>) -> Draft {
     let predecessor = predecessor.map(|it| id("message", it).to_string()).unwrap_or_default();
     let authenticated = [&[u8::MAX; 48][..], predecessor.as_bytes()].concat();
     let message = [
@@ -38,22 +40,33 @@ fn send(shard: &mut State, number: usize, predecessor: Option<usize>) -> bool {
         &[0, 1, 7],
     ];
     let body = Body::mls(message.concat(), true);
-    shard.decide(0, UserCommand::Send(Draft { body, ..Draft::text(id("message", number), "") }))
+    Draft { body, ..Draft::text(id("message", number), "") }
 }
 
 impl Pipeline {
+    fn send(&self, shard: &mut State, number: usize, predecessor: Option<usize>) -> bool {
+        let command = match predecessor {
+            Some(predecessor) if self.is_edge => UserCommand::SendAfter {
+                predecessor: id("message", predecessor),
+                draft: draft(shard, number, None),
+            },
+            Some(_) | None => UserCommand::Send(draft(shard, number, predecessor)),
+        };
+        shard.decide(0, command)
+    }
+
     fn step(&self, mut shard: State, action: Action) -> Result<State, String> {
         let next = accepted(&shard);
         let violation = match action {
             Action::Arrive(number) => {
                 let predecessor = number.checked_sub(1).filter(|_| !self.ignores_predecessors);
-                if send(&mut shard, number, predecessor) {
+                if self.send(&mut shard, number, predecessor) {
                     (number > next).then_some("a message overtook another")
                 } else {
                     (number == next && shard.epoch.0 == 1).then_some("a pipeline was interrupted")
                 }
             }
-            Action::Retry => (!send(&mut shard, next, None)).then_some("a retry was rejected"),
+            Action::Retry => (!self.send(&mut shard, next, None)).then_some("a retry was rejected"),
             Action::Takeover => {
                 shard.load(shard.log.len());
                 None
@@ -86,8 +99,13 @@ impl Model for Pipeline {
 
 #[test]
 fn a_pipeline_keeps_its_order_only_because_each_message_names_its_predecessor() {
-    let outcome = search(&Pipeline { ignores_predecessors: false }, 10_000);
-    assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");
-    let violation = search(&Pipeline { ignores_predecessors: true }, 10_000).violation;
-    assert!(violation.as_ref().is_some_and(|it| it.message.contains("overtook")), "{violation:?}");
+    for is_edge in [false, true] {
+        let outcome = search(&Pipeline { ignores_predecessors: false, is_edge }, 10_000);
+        assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");
+        let violation = search(&Pipeline { ignores_predecessors: true, is_edge }, 10_000).violation;
+        assert!(
+            violation.as_ref().is_some_and(|it| it.message.contains("overtook")),
+            "{violation:?}"
+        );
+    }
 }
