@@ -16,7 +16,7 @@ use super::people;
 use crate::admission::rates::RequestKind;
 use crate::client::receipts::{self, Marks};
 use crate::delivery::own_writes::Write;
-use crate::delivery::receipts::{clear_mark, read_head};
+use crate::delivery::receipts::{clear_mark, limit_to_head, read_head};
 use crate::extract::{DeviceParam, Json, PathParam, User, UserQuery};
 use crate::problem::{Refused, internal};
 use crate::route::unavailable;
@@ -44,11 +44,10 @@ pub(crate) async fn receipt(
         let person = people::person(&shared, actor, actor.user.clone()).await?;
         Ok::<_, Refused>(Some(person.private.ok_or_else(internal)?))
     };
-    let head = async { Ok(read_head(&shared.route, actor, id).await?) };
+    let seq = async { Ok(limit_to_head(&shared.route, actor, id, seq).await?) };
     let away = async { Ok(kind != ReceiptKind::Read && shared.presences.is_away(actor).await) };
-    let (head_seq, private, is_away) = tokio::try_join!(head, settings, away)?;
+    let (seq, private, is_away) = tokio::try_join!(seq, settings, away)?;
     let is_shared = private.as_ref().is_some_and(|private| private.settings.read_receipts);
-    let seq = seq.min(head_seq);
     if kind == ReceiptKind::Read {
         shared.dispatcher.own_writes.record(actor, id, Write::Read { seq });
     }

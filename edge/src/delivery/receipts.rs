@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
 use wire::ConversationId;
 use wire::client::event::ReceiptKind;
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
@@ -11,7 +14,10 @@ use wire::person::ConversationSettingsChange;
 use super::dispatcher::Dispatcher;
 use crate::client::{Session, receipts};
 use crate::problem::internal;
-use crate::route::{OwnerRequest, Route};
+use crate::route::{self, OwnerRequest, Route};
+
+/// A head that is reported within this time counts as the head at the arrival of a receipt.
+const HEAD_WAIT: Duration = Duration::from_secs(1);
 
 /// Returns the command for a user stream that clears the `marked_unread` setting.
 pub(crate) fn clear_mark(conversation: ConversationId) -> UserCommand {
@@ -31,9 +37,63 @@ pub(crate) async fn read_head(
     Ok(head_seq)
 }
 
+/// Lowers the `seq` of a receipt that has just arrived to the head. Receipts are delayed and resent,
+/// so one beyond the head would cover later messages.
+///
+/// # Errors
+/// Those of [`read_head`], or `home_unavailable` if the home has responded so late that the receipt
+/// would cover a message from after its arrival.
+pub(crate) async fn limit_to_head(
+    route: &Arc<Route<Dispatcher>>,
+    actor: &Actor,
+    id: ConversationId,
+    seq: u64,
+) -> Result<u64, Refusal> {
+    let (arrived, arrived_ms) = (Instant::now(), unix_ms());
+    let seq = seq.min(read_head(route, actor, id).await?);
+    if seq == 0 || arrived.elapsed() <= HEAD_WAIT {
+        return Ok(seq);
+    }
+    let answer = route.query(id, Some(actor.clone()), Query::message_after(seq - 1)).await?;
+    let Answer::History { messages, .. } = answer else { return Err(internal()) };
+    if messages.first().is_some_and(|last| last.ts_ms >= arrived_ms) {
+        return Err(route::unavailable());
+    }
+    Ok(seq)
+}
+
 impl Dispatcher {
-    /// Sends a session's receipt. A read receipt waits until the user's settings are loaded.
+    /// Returns the last `seq` that this edge knows. It may lag behind the home.
+    pub(super) fn known_head(&self, conversation: &ConversationId) -> u64 {
+        let head_seq = self.route.interest(conversation, |interest| {
+            interest.conversations.get(conversation).and_then(|entry| entry.watched.last_seq())
+        });
+        head_seq.unwrap_or(0)
+    }
+
+    /// Sends a session's receipt, as far as its messages are known to exist.
     pub(crate) fn send_receipt(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        conversation: ConversationId,
+        kind: ReceiptKind,
+        seq: u64,
+    ) {
+        let known = self.known_head(&conversation);
+        session.sent_receipts().record(conversation, kind, seq, known);
+        if seq <= known {
+            return self.forward_receipt(session, conversation, kind, seq);
+        }
+        let (dispatcher, session) = (self.clone(), session.clone());
+        self.route.env.tasks.spawn_until_stop("receipt", async move {
+            let limited = limit_to_head(&dispatcher.route, &session.actor, conversation, seq).await;
+            dispatcher.forward_receipt(&session, conversation, kind, limited.unwrap_or(known));
+        });
+    }
+
+    /// Sends a receipt that is not beyond the head. A read receipt waits until the user's settings are
+    /// loaded.
+    pub(super) fn forward_receipt(
         &self,
         session: &Arc<Session>,
         conversation: ConversationId,
@@ -51,27 +111,11 @@ impl Dispatcher {
                 self.unmark(session, conversation);
             }
         }
-        let head_seq = self.route.interest(&conversation, |interest| {
-            interest.conversations.get(&conversation).and_then(|entry| entry.watched.last_seq())
-        });
-        session.sent_receipts().record(conversation, kind, seq, head_seq.unwrap_or(0));
-        let (actor, number) = (session.stable_actor(), session.number);
-        let (route, is_shared) = (self.route.clone(), receipts::shares_read_receipts(session));
+        let (actor, is_shared) = (session.stable_actor(), receipts::shares_read_receipts(session));
         let is_away = session.is_away.load(Ordering::Relaxed);
-        let send = move |route: &Arc<Route<Self>>, actor: &Actor, seq| {
-            for signal in receipts::signals(kind, seq, is_shared, is_away) {
-                route.receipt(Some(number), actor, conversation, signal);
-            }
-        };
-        if head_seq.is_none_or(|head_seq| seq <= head_seq) {
-            return send(&route, &actor, seq);
+        for signal in receipts::signals(kind, seq, is_shared, is_away) {
+            self.route.receipt(Some(session.number), &actor, conversation, signal);
         }
-        // Receipts are delayed and resent, so one beyond the head would cover later messages. Only
-        // the owner knows the head, because this edge may lag behind it.
-        self.route.env.tasks.spawn_until_stop("receipt", async move {
-            let head_seq = read_head(&route, &actor, conversation).await;
-            send(&route, &actor, head_seq.map_or(seq, |head_seq| seq.min(head_seq)));
-        });
     }
 
     /// Clears a mark. If that fails temporarily, the session's next read receipt tries again.

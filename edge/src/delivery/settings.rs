@@ -47,7 +47,7 @@ impl Dispatcher {
                     let marks = Marks(private.marked_unread);
                     let held = session.read_gate.lock().end_load(load, marks);
                     for (conversation, seq) in held {
-                        dispatcher.send_receipt(&session, conversation, ReceiptKind::Read, seq);
+                        dispatcher.forward_receipt(&session, conversation, ReceiptKind::Read, seq);
                     }
                     break;
                 }

@@ -6,6 +6,7 @@ use wire::command::{Actor, Answer, MessagePosition, Query, Refusal, ThreadChange
 use wire::{ConversationId, ErrorCode};
 
 use super::dispatcher::Dispatcher;
+use super::receipts::limit_to_head;
 use crate::problem::internal;
 
 impl Dispatcher {
@@ -85,6 +86,11 @@ impl Dispatcher {
         if kind != ReceiptKind::Read {
             return Err(Refusal::new(ErrorCode::BadRequest, "thread: allowed only for kind read"));
         }
+        let seq = if seq <= self.known_head(&conversation) {
+            seq
+        } else {
+            limit_to_head(&self.route, actor, conversation, seq).await?
+        };
         self.change_thread(actor, conversation, root, ThreadChange::Read(seq)).await
     }
 }

@@ -1,9 +1,13 @@
 //! Sending and receiving read and delivery receipts.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use wire::ConversationId;
+use wire::command::Query;
+use wire::signal::Signal;
 
-use crate::harness::Harness;
+use crate::harness::{Harness, wait_until};
 use crate::socket::{Client, http};
 
 async fn send_receipt(client: &mut Client, conversation: ConversationId, kind: &str, seq: u64) {
@@ -69,6 +73,69 @@ async fn a_read_receipt_waits_for_the_users_settings() {
     drop(bob);
     harness.owner.homes().refuse_settings = false;
     assert_eq!(parse_receipt(&ann.next_of("receipt").await), ("bob", "read", 1));
+}
+
+/// Sends a read receipt for message 2, and then creates that message.
+async fn read_ahead(harness: &Harness, bob: &mut Client, group: ConversationId, has_home: bool) {
+    let is_head = |query: &&Query| **query == Query::heads();
+    let head_queries = || harness.owner.homes().queries.iter().filter(is_head).count();
+    let before = head_queries();
+    send_receipt(bob, group, "read", 2).await;
+    bob.send(json!({"type": "ping"})).await;
+    bob.next_of("pong").await;
+    if has_home {
+        wait_until("the edge asks for the head", || head_queries() > before).await;
+    } else {
+        // Waiting longer cannot change the outcome.
+        tokio::time::sleep(Duration::from_millis(1_100)).await;
+    }
+    harness.send_message("ann", group, "m2", "unseen");
+}
+
+async fn group_with_a_message() -> (Harness, ConversationId) {
+    let harness = Harness::start().await;
+    let group = harness.group("ann", &["bob"]);
+    harness.send_message("ann", group, "m1", "seen");
+    (harness, group)
+}
+
+#[tokio::test]
+async fn a_receipt_beyond_the_head_is_lowered_if_the_home_rejects_the_query() {
+    let (harness, group) = group_with_a_message().await;
+    let mut bob = harness.session("bob").await;
+    harness.owner.homes().refuse_history = true;
+    read_ahead(&harness, &mut bob, group, true).await;
+    assert_eq!(first_receipt(&harness).await, 1);
+}
+
+#[tokio::test]
+async fn a_receipt_beyond_the_head_is_lowered_before_it_waits_for_the_settings() {
+    let (harness, group) = group_with_a_message().await;
+    harness.owner.homes().refuse_settings = true;
+    let mut bob = harness.session("bob").await;
+    read_ahead(&harness, &mut bob, group, true).await;
+    harness.owner.homes().refuse_settings = false;
+    assert_eq!(first_receipt(&harness).await, 1);
+}
+
+#[tokio::test]
+async fn a_receipt_beyond_the_head_does_not_cover_a_message_from_during_an_outage() {
+    let (harness, group) = group_with_a_message().await;
+    let mut bob = harness.session("bob").await;
+    harness.owner.homes().redirect_to = Some("r1/core/9".parse().unwrap());
+    harness.owner.homes().end_streams();
+    read_ahead(&harness, &mut bob, group, false).await;
+    harness.owner.homes().redirect_to = None;
+    assert_eq!(first_receipt(&harness).await, 1);
+}
+
+/// Returns the `seq` of the first receipt that reaches the home.
+async fn first_receipt(harness: &Harness) -> u64 {
+    wait_until("a receipt arrives", || !harness.owner.homes().signals.is_empty()).await;
+    let Signal::Receipt { seq, .. } = harness.owner.homes().signals[0] else {
+        panic!("no receipt")
+    };
+    seq
 }
 
 #[tokio::test]
