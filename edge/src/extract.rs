@@ -253,10 +253,7 @@ impl<T> Json<T> {
     where
         T: DeserializeOwned,
     {
-        match read_up_to(max, request, shared).await? {
-            (body, false) => parse(&body),
-            (_, true) => Err(body_too_large(max)),
-        }
+        parse(&read_up_to(max, request, shared).await?)
     }
 
     /// Reads a JSON body, or returns `T::default()` if the body is empty.
@@ -270,24 +267,11 @@ impl<T> Json<T> {
 }
 
 pub(crate) async fn read(request: Request, shared: &Shared) -> Result<Vec<u8>, Refused> {
-    let (body, is_truncated) = read_prefix(request, shared).await?;
-    if is_truncated { Err(body_too_large(limits::HTTP_BODY_BYTES)) } else { Ok(body) }
-}
-
-/// Reads a body up to the size limit, and returns it with whether a remainder was discarded.
-pub(crate) async fn read_prefix(
-    request: Request,
-    shared: &Shared,
-) -> Result<(Vec<u8>, bool), Refused> {
     read_up_to(limits::HTTP_BODY_BYTES, request, shared).await
 }
 
 /// Reads a body, and then checks the request's token again, because a body can take minutes.
-async fn read_up_to(
-    max: usize,
-    request: Request,
-    shared: &Shared,
-) -> Result<(Vec<u8>, bool), Refused> {
+async fn read_up_to(max: usize, request: Request, shared: &Shared) -> Result<Vec<u8>, Refused> {
     let (Parts { extensions, .. }, body) = request.into_parts();
     let permits = extensions.get::<Arc<RequestPermits>>();
     let min_rate = MinRate::for_body(&shared.env.limits);
@@ -318,7 +302,7 @@ async fn read_up_to(
     if body.starts_with(BOM.as_bytes()) {
         body.drain(..BOM.len());
     }
-    Ok((body, len > max))
+    if len > max { Err(body_too_large(max)) } else { Ok(body) }
 }
 
 fn body_too_large(max: usize) -> Refused {

@@ -25,7 +25,6 @@ async fn webhooks_and_bots_work_without_any_configuration() {
     tokio::join!(
         Box::pin(outgoing::events_carry_the_external_id(&mesh, &receiver)),
         Box::pin(incoming::a_hook_posts_until_it_is_deleted(&mesh)),
-        Box::pin(incoming::a_large_alert_is_split_once_or_truncated_visibly(&mesh)),
         Box::pin(outages::errors_and_lag_are_listed_and_a_rejected_event_is_skipped(
             &mesh, &receiver
         )),

@@ -413,6 +413,7 @@ fn check_mesh_command(
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
         MeshCommand::Post(_)
+        | MeshCommand::PostParts(_)
         | MeshCommand::Administer { .. }
         | MeshCommand::AppointSuccessor { .. } => {
             check_tenant_zone(world, shard, actor)?;

@@ -79,7 +79,10 @@ fn requester(input: &Input) -> (Requester, Option<UserId>) {
     match &input.request {
         OwnerRequest::Command {
             actor,
-            command: Command::User(_) | Command::DryRun { .. } | Command::Mesh(MeshCommand::Post(_)),
+            command:
+                Command::User(_)
+                | Command::DryRun { .. }
+                | Command::Mesh(MeshCommand::Post(_) | MeshCommand::PostParts(_)),
             ..
         }
         | OwnerRequest::Signal { actor, .. }

@@ -514,9 +514,10 @@ fn write_kind(command: &Command) -> WriteKind {
                 | UserCommand::Register
                 | UserCommand::SignIn
         ),
-        Command::Mesh(command) => {
-            !matches!(command, MeshCommand::Post(_) | MeshCommand::Move { .. })
-        }
+        Command::Mesh(command) => !matches!(
+            command,
+            MeshCommand::Post(_) | MeshCommand::PostParts(_) | MeshCommand::Move { .. }
+        ),
         Command::DryRun { command, .. } => return write_kind(command),
         Command::Unknown(_) => false,
     };

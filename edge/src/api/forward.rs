@@ -13,9 +13,7 @@ use http::request::Parts;
 use shard_client::calls::{self, Body};
 use telemetry::trace::{Kind, Span, Value};
 use wire::command::Refusal;
-use wire::service::{
-    CallHead, Caller, ERASED_HEADER, MESSAGES_HEADER, TRUNCATED_HEADER, parse_locator,
-};
+use wire::service::{CallHead, Caller, ERASED_HEADER, MESSAGES_HEADER, parse_locator};
 use wire::{ErrorCode, TenantId};
 
 use crate::admission::Endpoint;
@@ -134,12 +132,6 @@ impl Forward {
         let tenant = head.tenant.clone();
         let body = if self.is_streaming {
             with_min_rate(body, MinRate::for_body(&shared.env.limits))
-        } else if self.is_send {
-            let request = Request::from_parts(parts.clone(), body);
-            let (body, is_truncated) = extract::read_prefix(request, &shared).await?;
-            head.headers
-                .extend(is_truncated.then(|| (TRUNCATED_HEADER.to_owned(), "1".to_owned())));
-            calls::body(body)
         } else {
             let body = extract::read(Request::from_parts(parts.clone(), body), &shared).await?;
             if self.needs_devices {

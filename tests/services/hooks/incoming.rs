@@ -88,8 +88,10 @@ pub(super) async fn a_flood_is_rate_limited(mesh: &Mesh) {
     assert_eq!(send(&quiet).await.status, 200);
 }
 
-pub(super) async fn a_large_alert_is_split_once_or_truncated_visibly(mesh: &Mesh) {
-    let ann = sign_in(mesh, "demo", "oncall", &[]);
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_alert_is_stored_whole_and_once_or_rejected() {
+    let mesh = Mesh::for_load("one-region");
+    let ann = User::new(&mesh, &mesh.regions()[0], "demo", "oncall");
     let group = ann.group(&[]).await;
     let path = hook(&ann, &group, "Alertmanager").await;
     let line = |n| format!("*Alert {n}:* {}\n", "the disk is nearly full; ".repeat(8));
@@ -106,9 +108,17 @@ pub(super) async fn a_large_alert_is_split_once_or_truncated_visibly(mesh: &Mesh
     let shown = bodies.concat();
     assert!((0..130).all(|n| shown.matches(&format!("**Alert {n}:**")).count() == 1));
 
-    assert_eq!(post(&ann.edge, &path, &alerts(5_000)).await.body, "ok");
-    eventually("a note about the omitted alerts", || async {
-        text(&ann.history(&group, 4).await.pop()?["body"]).contains("[truncated").then_some(())
-    })
-    .await;
+    // Parts that are committed one by one would interleave, and a failure could separate them.
+    let [one, other] = ["a", "b"].map(|it| json!({"text": it.repeat(250_000)}).to_string());
+    tokio::join!(post(&ann.edge, &path, &one), post(&ann.edge, &path, &other));
+    let history = ann.history(&group, 36).await;
+    let posts = history[3..].chunk_by(|a, b| text(&a["body"])[..1] == text(&b["body"])[..1]);
+    assert_eq!(posts.map(<[Value]>::len).collect::<Vec<_>>(), [16, 16]);
+
+    // The second body is within the limit, but its table grows when it is converted.
+    let table = json!({"blocks": [{"type": "table", "rows": [vec![0; 100_000]]}]}).to_string();
+    for body in [alerts(5_000), table] {
+        assert_eq!(post(&ann.edge, &path, &body).await.code(), "too_large");
+    }
+    assert_eq!(ann.history(&group, 36).await.len(), history.len());
 }

@@ -123,6 +123,9 @@ impl Command {
                 | UserCommand::RemoveReactions { client_msg_id, .. },
             )
             | Self::Mesh(MeshCommand::Remove { client_msg_id, .. }) => Some(client_msg_id),
+            Self::Mesh(MeshCommand::PostParts(drafts)) => {
+                drafts.first().map(|it| &it.client_msg_id)
+            }
             Self::User(UserCommand::Mls(command)) => command.client_msg_id(),
             Self::DryRun { command, .. } => command.client_msg_id(),
             Self::User(

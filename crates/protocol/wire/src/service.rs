@@ -35,8 +35,6 @@ pub const TENANT_ROLES: [&str; 3] = [TENANT_ADMIN, "moderator", "compliance"];
 
 /// The call header with which an edge marks the caller as an erased user.
 pub const ERASED_HEADER: &str = "hearth-erased";
-/// The call header with which an edge marks the body as only the beginning of the client's.
-pub const TRUNCATED_HEADER: &str = "hearth-truncated";
 /// The reply header with the number of messages that a webhook post was split into.
 pub const MESSAGES_HEADER: &str = "hearth-messages";
 

@@ -26,9 +26,9 @@ use service::{Call, Reply, ServiceContext, Table, Target, audit, unexpected_answ
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::event::AckPayload;
-use wire::command::{Actor, Answer, MeshCommand, Permission, Query, Refusal};
+use wire::command::{Ack, Actor, Answer, Draft, MeshCommand, Permission, Query, Refusal};
 use wire::revocation::{Grant, UNNUMBERED};
-use wire::service::{MESSAGES_HEADER, TRUNCATED_HEADER, locator, parse_locator};
+use wire::service::{MESSAGES_HEADER, locator, parse_locator};
 use wire::users_may::Ability;
 use wire::{ConversationId, ErrorCode, MessageId, TenantId, UserId};
 
@@ -302,8 +302,7 @@ impl Incoming {
         let (conversation, hook) = self.admit(&tenant, call.path(0)?).await?;
         let (body, user) = (call.bytes().await?, hook.user());
         let key = call.header("idempotency-key").map(str::to_owned);
-        let is_truncated = call.header(TRUNCATED_HEADER).is_some();
-        let parse = move || Post::parse(&body, key.as_deref(), is_truncated);
+        let parse = move || Post::parse(&body, key.as_deref());
         let Post { first, rest, username, format } =
             self.parsers.run(&tenant, &user, parse).await??;
         // Once a post is admitted, the rate limit does not interrupt it.
@@ -315,13 +314,8 @@ impl Incoming {
         let message_id = MessageId::derive(&conversation, &user, &first.client_msg_id).to_string();
         let actor = Actor { tenant, user, device: username.or(hook.name) };
         Box::pin(self.checks.check_post(&actor, conversation, &first, &rest)).await?;
-        let send =
-            |draft| self.context.command(conversation, actor.clone(), MeshCommand::Post(draft));
-        let Answer::Ack(ack) = send(first).await? else { return Err(unexpected_answer()) };
         let messages = 1 + rest.len();
-        for draft in rest {
-            send(draft).await?;
-        }
+        let ack = Box::pin(self.store(conversation, &actor, first, rest)).await?;
         metrics::counter!("hearth_hooks_posts_total").increment(1);
         Ok(if let Some(content) = content {
             Reply::json(200, &discord::message(&ack, &actor, &content))
@@ -337,6 +331,30 @@ impl Incoming {
             let durability = self.context.world.durability_of(&conversation.shard);
             Reply::json(200, &AckPayload::new(&ack, Some(message_id), durability))
         })
+    }
+
+    /// Commits all parts of a post together, and returns the ack of the first.
+    async fn store(
+        &self,
+        conversation: ConversationId,
+        hook: &Actor,
+        first: Draft,
+        rest: Vec<Draft>,
+    ) -> Result<Ack, Refusal> {
+        let send = |command: MeshCommand| self.context.command(conversation, hook.clone(), command);
+        let parts = std::iter::once(first).chain(rest.iter().cloned()).collect();
+        let Answer::Ack(ack) = send(MeshCommand::PostParts(parts)).await? else {
+            return Err(unexpected_answer());
+        };
+        if !ack.duplicate {
+            let later = rest.len() as u64;
+            return Ok(Ack { seq: ack.seq - later, ver: ack.ver - later, ..ack });
+        }
+        // Only the first part has been compared, and the key may have been reused for another text.
+        for draft in rest {
+            send(MeshCommand::Post(draft)).await?;
+        }
+        Ok(ack)
     }
 
     /// Deletes the hooks of an erased user or conversation.

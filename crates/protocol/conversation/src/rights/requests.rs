@@ -98,7 +98,7 @@ impl Action {
 
     fn of_mesh_command(command: &MeshCommand) -> Option<Self> {
         match command {
-            MeshCommand::Post(_) => Some(Self::Post),
+            MeshCommand::Post(_) | MeshCommand::PostParts(_) => Some(Self::Post),
             MeshCommand::Remove { .. } => Some(Self::DeleteAny),
             MeshCommand::ResetText { .. } => Some(Self::Moderate),
             MeshCommand::Administer { change, authority, .. } => Some(match change {

@@ -136,7 +136,7 @@ impl Conversation {
             return self.standing_with(user, *authority, now_ms);
         }
         let mut standing = self.standing(user, now_ms);
-        if matches!(command, Command::Mesh(MeshCommand::Post(_))) {
+        if matches!(command, Command::Mesh(MeshCommand::Post(_) | MeshCommand::PostParts(_))) {
             // A hook works only while its creator is an admin, so it may post wherever admins may.
             standing.role = user.is_hook().then_some(Role::Admin);
         } else if matches!(

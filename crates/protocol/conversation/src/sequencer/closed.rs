@@ -84,6 +84,7 @@ impl Conversation {
             MeshCommand::NoteJoined { .. }
             | MeshCommand::Write(_)
             | MeshCommand::Post(_)
+            | MeshCommand::PostParts(_)
             | MeshCommand::Remove { .. }
             | MeshCommand::Administer { .. }
             | MeshCommand::AppointSuccessor { .. }

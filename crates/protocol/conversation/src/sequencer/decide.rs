@@ -245,6 +245,7 @@ impl Conversation {
             }
             MeshCommand::Write(write) => self.decide_write(context, actor, write),
             MeshCommand::Post(draft) => self.decide_send(context, caller, draft, stored),
+            MeshCommand::PostParts(drafts) => self.decide_parts(context, caller, drafts, stored),
             MeshCommand::Remove { client_msg_id, seq } => {
                 self.decide_amend(context, caller, client_msg_id, seq, Amendment::Delete, stored)
             }
@@ -375,6 +376,38 @@ impl Conversation {
             return Err(Refusal::new(ErrorCode::Conflict, message));
         }
         Ok(decision)
+    }
+
+    fn decide_parts(
+        &self,
+        context: DecisionContext<'_>,
+        caller: Caller<'_>,
+        drafts: Vec<Draft>,
+        mut stored: Option<&DedupeEntry>,
+    ) -> Result<Decision, Refusal> {
+        if drafts.is_empty() || drafts.iter().any(|draft| draft.thread.is_some()) {
+            return Err(Refusal::new(
+                ErrorCode::BadRequest,
+                "a post needs parts outside of threads",
+            ));
+        }
+        let mut changes = Vec::new();
+        for (offset, draft) in (0..).zip(drafts) {
+            let decision = self.decide_send(context, caller, draft, stored.take())?;
+            let Decision::Commit(part) = decision else {
+                let message = "the id of a later part was used for another message";
+                let reused = Refusal::new(ErrorCode::ClientMsgIdReused, message);
+                return if offset == 0 { Ok(decision) } else { Err(reused) };
+            };
+            for mut change in part {
+                change.ver += offset;
+                if let Event::Message(message) = &mut change.event {
+                    message.seq += offset;
+                }
+                changes.push(change);
+            }
+        }
+        Ok(Decision::Commit(changes))
     }
 
     /// Validates a request to create this group, which must not exist yet.

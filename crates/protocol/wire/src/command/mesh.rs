@@ -90,6 +90,9 @@ pub enum MeshCommand {
     Write(TableWrite),
     /// Posts a message from an incoming webhook, which is not a member. Deduplicated like a send.
     Post(Draft),
+    /// Posts all parts of a long text in one commit, or none. Deduplicated by the first part, and
+    /// acknowledged with the last unless it is a duplicate.
+    PostParts(Vec<Draft>),
     /// Deletes any message in the actor's tenant. The actor is a moderator and need not be a
     /// member.
     Remove {
@@ -307,6 +310,7 @@ impl MeshCommand {
             Self::CreateDefaultGroup(name) => pack(165, name, out),
             Self::Write(write) => pack_record(200, write, out),
             Self::Post(draft) => pack_record(240, draft, out),
+            Self::PostParts(drafts) => pack(239, drafts, out),
             Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
             Self::ResetText { field, text } => pack(249, &(field, text), out),
             Self::Administer { authority, change, barred } => {
@@ -380,6 +384,7 @@ impl MeshCommand {
             }
             249 => Self::ResetText { field: fields.fields()?, text: fields.fields()? },
             240 => Self::Post(fields.record()?),
+            239 => Self::PostParts(fields.fields()?),
             241 => {
                 let (client_msg_id, seq) = fields.fields()?;
                 Self::Remove { client_msg_id, seq }

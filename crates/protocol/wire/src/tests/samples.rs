@@ -396,6 +396,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("delete", amend(Amendment::Delete)),
         ("react", amend(react)),
         ("post", MeshCommand::Post(draft()).into()),
+        ("post-parts", MeshCommand::PostParts(vec![draft()]).into()),
         ("dry-run", dry_run()),
         ("stream", UserCommand::Stream { active: true, draft: Some(typing_draft()) }.into()),
         (

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use wire::client::json::check_unique_fields;
 use wire::client::json::truncate_middle;
 use wire::command::{Draft, Refusal};
-use wire::limits::{HTTP_BODY_BYTES, NAME_BYTES};
-use wire::{ClientMsgId, ErrorCode, UserId};
+use wire::limits::NAME_BYTES;
+use wire::{ClientMsgId, UserId};
 
 use super::markdown::EVERYONE;
 use super::repair::repair;
@@ -44,12 +44,7 @@ struct Native {
 }
 
 impl Post {
-    /// Parses a body. With `is_truncated`, it is only the beginning of what the client sent.
-    pub(super) fn parse(
-        body: &[u8],
-        idempotency_key: Option<&str>,
-        is_truncated: bool,
-    ) -> Result<Self, Refusal> {
+    pub(super) fn parse(body: &[u8], idempotency_key: Option<&str>) -> Result<Self, Refusal> {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         if body.starts_with(b"--") {
             return Err(invalid("multipart requests, such as file uploads, are not supported"));
@@ -57,25 +52,16 @@ impl Post {
         let is_json = body.trim_ascii_start().starts_with(b"{");
         let form = if is_json { None } else { json_of_form(body) };
         let json = form.as_ref().map_or(body, String::as_bytes);
-        let post = Self::from_json(json, idempotency_key.and_then(id_of_key), is_truncated);
-        if is_truncated && !post.as_ref().is_ok_and(|post| post.format != Format::Native) {
-            let message = format!("the body exceeds {HTTP_BODY_BYTES} bytes");
-            return Err(Refusal::new(ErrorCode::TooLarge, message));
-        }
-        post
+        Self::from_json(json, idempotency_key.and_then(id_of_key))
     }
 
-    fn from_json(
-        json: &[u8],
-        id: Option<ClientMsgId>,
-        is_truncated: bool,
-    ) -> Result<Self, Refusal> {
-        let repaired = repair(&String::from_utf8_lossy(json), is_truncated);
+    fn from_json(json: &[u8], id: Option<ClientMsgId>) -> Result<Self, Refusal> {
+        let repaired = repair(&String::from_utf8_lossy(json));
         let mut value: Value = serde_json::from_str(&repaired).map_err(invalid)?;
         check_unique_fields(repaired.as_bytes()).map_err(invalid)?;
         let id = id.unwrap_or_else(|| hex_id(&names::random::<16>()));
         if value.get("body").is_none() {
-            return Self::foreign(&mut value, id, is_truncated);
+            return Self::foreign(&mut value, id);
         }
         let Native { body, client_msg_id, username } =
             serde_json::from_slice(json).map_err(invalid)?;
@@ -91,13 +77,13 @@ impl Post {
     }
 
     /// Senders of these formats do not know our limits, and do not retry a rejected request.
-    fn foreign(value: &mut Value, id: ClientMsgId, is_truncated: bool) -> Result<Self, Refusal> {
+    fn foreign(value: &mut Value, id: ClientMsgId) -> Result<Self, Refusal> {
         let id = value["client_msg_id"].as_str().and_then(id_of_key).unwrap_or(id);
         let is_broadcast = discord::convert_broadcast(value) || slack::is_broadcast(value);
         let mut everyone = is_broadcast.then(UserId::everyone);
-        let parts = split(&slack::text(value), is_truncated);
+        let parts = split(&slack::text(value))?;
         let mut drafts = parts.into_iter().enumerate().map(|(index, text)| {
-            // The ids are derived, so that a retry posts only the missing parts.
+            // The ids are derived, so that a retry can be compared with the stored parts.
             let id = if index == 0 {
                 id.clone()
             } else {
@@ -142,10 +128,12 @@ fn id_of_key(key: &str) -> Option<ClientMsgId> {
 
 #[cfg(test)]
 mod tests {
+    use wire::ErrorCode;
+
     use super::*;
 
     fn parse(body: &str) -> Post {
-        Post::parse(body.as_bytes(), None, false).unwrap()
+        Post::parse(body.as_bytes(), None).unwrap()
     }
 
     fn text(body: &str) -> String {
@@ -180,16 +168,6 @@ mod tests {
     }
 
     #[test]
-    fn only_a_foreign_post_may_be_truncated() {
-        let post = Post::parse(b"payload=%7B%22text%22%3A%22abc", None, true).unwrap();
-        assert!(post.first.body.text().unwrap().starts_with("abc\n[truncated"));
-        for body in [r#"{"body":"abc"#, r#"{"body":"abc"} "#, r#"{"other":"abc"#, "abc"] {
-            let error = Post::parse(body.as_bytes(), None, true).unwrap_err();
-            assert_eq!(error.code, ErrorCode::TooLarge, "{body}");
-        }
-    }
-
-    #[test]
     fn json_that_resembles_form_data_is_parsed_as_json() {
         assert_eq!(text(r#"{"text":"a&payload=b"}"#), "a&payload=b");
         assert_eq!(text("x=1&payload=%7B%22text%22%3A%22a+b%22%7D"), "a b");
@@ -198,8 +176,7 @@ mod tests {
 
     #[test]
     fn any_idempotency_key_gives_a_stable_id() {
-        let id =
-            |key| Post::parse(br#"{"body":"x"}"#, Some(key), false).unwrap().first.client_msg_id;
+        let id = |key| Post::parse(br#"{"body":"x"}"#, Some(key)).unwrap().first.client_msg_id;
         assert_eq!(id("run-7").as_str(), "run-7");
         assert_eq!(id("run/7"), id("run/7"));
         assert_ne!(id("run/7"), id("run/8"));
@@ -214,7 +191,7 @@ mod tests {
         for body in
             ["", "{}", "[]", "payload=x", r#"{"body":7}"#, r#"{"text":"x"#, unknown, name, &deep]
         {
-            let error = Post::parse(body.as_bytes(), None, false).unwrap_err();
+            let error = Post::parse(body.as_bytes(), None).unwrap_err();
             assert_eq!(error.code, ErrorCode::BadRequest, "{body:.40}");
         }
     }

@@ -1,33 +1,14 @@
-//! Repairs JSON that was truncated, or assembled by a script without escaping its strings.
+//! Repairs JSON that a script has assembled without escaping its strings.
 
 /// Escapes control characters and stray backslashes in strings, and replaces unpaired surrogates.
-/// With `is_truncated`, it also closes the open string, arrays and objects. Valid JSON is unchanged.
-pub(super) fn repair(json: &str, is_truncated: bool) -> String {
-    let (mut out, mut closers) = (String::with_capacity(json.len()), Vec::new());
-    // The length of the longest prefix of `out` that `closers` turn into a valid document.
-    let mut complete = 0;
-    let mut rest = json;
-    while let Some(c) = rest.chars().next() {
-        let is_value = c == '"' && (closers.last() == Some(&']') || out.trim_end().ends_with(':'));
-        rest = &rest[c.len_utf8()..];
-        out.push(c);
-        match c {
-            '"' => rest = copy_string(rest, &mut out),
-            '{' => closers.push('}'),
-            '[' => closers.push(']'),
-            '}' | ']' => closers.truncate(closers.len().saturating_sub(1)),
-            ',' => complete = out.len() - 1,
-            _ => {}
-        }
-        if is_value || matches!(c, '{' | '[' | '}' | ']') {
-            complete = out.len();
-        }
+/// Valid JSON is unchanged.
+pub(super) fn repair(json: &str) -> String {
+    let (mut out, mut rest) = (String::with_capacity(json.len()), json);
+    while let Some((before, string)) = rest.split_once('"') {
+        out.extend([before, "\""]);
+        rest = copy_string(string, &mut out);
     }
-    if is_truncated {
-        out.truncate(complete);
-        out.extend(closers.iter().rev());
-    }
-    out
+    out + rest
 }
 
 /// Copies a string from after its opening quote, and returns the text that follows it.
@@ -62,26 +43,18 @@ fn code_unit(text: &str) -> Option<u16> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
-
     use super::*;
 
     #[test]
-    fn every_prefix_of_a_document_becomes_valid() {
+    fn valid_json_is_unchanged() {
         let json =
             r#"{"a" : [1.5e3, true, {"b": "x\"\\ é\ud83d\ude00\n]"}, [], "c:"], "d:": null}"#;
-        assert_eq!(repair(json, false), json);
-        for (end, _) in json.char_indices().skip(1) {
-            let repaired = repair(&json[..end], true);
-            assert!(serde_json::from_str::<Value>(&repaired).is_ok(), "{repaired}");
-        }
-        assert_eq!(repair(r#"{"a":[{"b":"xy"#, true), r#"{"a":[{"b":"xy"}]}"#);
+        assert_eq!(repair(json), json);
     }
 
     #[test]
     fn unescaped_strings_keep_their_text() {
-        let text: String =
-            serde_json::from_str(&repair("\"a\n\tC:\\users \\ud83d!\"", false)).unwrap();
+        let text: String = serde_json::from_str(&repair("\"a\n\tC:\\users \\ud83d!\"")).unwrap();
         assert_eq!(text, "a\n\tC:\\users \u{fffd}!");
     }
 }

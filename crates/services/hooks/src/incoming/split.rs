@@ -1,18 +1,20 @@
 //! Splits a text that is too long for one message into numbered parts.
 
+use wire::ErrorCode;
+use wire::command::Refusal;
 use wire::limits::BODY_BYTES;
 
 use super::markdown::FENCE;
 
-const PARTS_MAX: usize = 20;
-/// Leaves room for two fences, the part's number and [`TRUNCATED`].
+/// Enough for any plain text that fits in a request.
+const PARTS_MAX: usize = 24;
+/// Leaves room for two fences and the part's number.
 const PART_BYTES: usize = BODY_BYTES - 128;
-const TRUNCATED: &str = "\n[truncated: the rest of this post was too large to show]";
 
-/// Returns the message bodies for a text. If anything is omitted, the last one states that.
-pub(super) fn split(text: &str, is_truncated: bool) -> Vec<String> {
-    if (1..=BODY_BYTES).contains(&text.len()) && !is_truncated {
-        return vec![text.to_owned()];
+/// Returns the message bodies for a text, or `too_large`.
+pub(super) fn split(text: &str) -> Result<Vec<String>, Refusal> {
+    if (1..=BODY_BYTES).contains(&text.len()) {
+        return Ok(vec![text.to_owned()]);
     }
     let (mut parts, mut rest, mut is_in_code) = (Vec::new(), text, false);
     while !rest.is_empty() && parts.len() < PARTS_MAX {
@@ -27,8 +29,10 @@ pub(super) fn split(text: &str, is_truncated: bool) -> Vec<String> {
         parts.push(part);
         rest = tail;
     }
-    if let Some(last) = parts.last_mut().filter(|_| is_truncated || !rest.is_empty()) {
-        last.push_str(TRUNCATED);
+    if !rest.is_empty() {
+        let message =
+            format!("the text does not fit in {PARTS_MAX} messages of {BODY_BYTES} bytes");
+        return Err(Refusal::new(ErrorCode::TooLarge, message));
     }
     let count = parts.len();
     if count > 1 {
@@ -36,7 +40,7 @@ pub(super) fn split(text: &str, is_truncated: bool) -> Vec<String> {
             part.push_str(&format!("\n({}/{count})", index + 1));
         }
     }
-    parts
+    Ok(parts)
 }
 
 /// Ends a part after a paragraph, a line or a word, unless that would leave it too short.
@@ -57,7 +61,7 @@ mod tests {
     #[test]
     fn a_long_code_block_keeps_its_lines_and_is_fenced_in_every_part() {
         let lines: Vec<String> = (0..2_000).map(|n| format!("line {n} of the log")).collect();
-        let parts = split(&format!("```\n{}\n```", lines.join("\n")), false);
+        let parts = split(&format!("```\n{}\n```", lines.join("\n"))).unwrap();
         let mut shown = Vec::new();
         for (part, number) in parts.iter().zip(1..) {
             let code = part.strip_prefix("```\n").unwrap();
@@ -67,11 +71,11 @@ mod tests {
     }
 
     #[test]
-    fn parts_fit_in_a_message_and_an_omission_is_visible() {
-        assert_eq!(split(&"x".repeat(BODY_BYTES), false).len(), 1);
-        assert_eq!(split(&"語".repeat(9_000), false).concat().matches('語').count(), 9_000);
-        let parts = split(&format!("```\n{}", "語".repeat(200_000)), false);
+    fn parts_fit_in_a_message_and_omit_nothing() {
+        assert_eq!(split(&"x".repeat(BODY_BYTES)).unwrap().len(), 1);
+        assert_eq!(split(&"語".repeat(9_000)).unwrap().concat().matches('語').count(), 9_000);
+        let parts = split(&format!("```\n{}", "語".repeat(80_000))).unwrap();
         assert!(parts.iter().all(|part| part.len() <= BODY_BYTES));
-        assert!(parts[PARTS_MAX - 1].ends_with(&format!("{TRUNCATED}\n(20/20)")));
+        assert_eq!(split(&"語".repeat(200_000)).unwrap_err().code, ErrorCode::TooLarge);
     }
 }

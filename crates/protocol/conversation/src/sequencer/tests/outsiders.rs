@@ -28,6 +28,20 @@ fn a_post_of_a_hook_is_deduplicated_like_a_send() {
 }
 
 #[test]
+fn the_parts_of_a_post_are_committed_together_or_not_at_all() {
+    let mut group = group();
+    let parts = |last: &str| {
+        Command::from(MeshCommand::PostParts(vec![draft("p", "one"), draft("q", last)]))
+    };
+    assert_eq!(code(run(&mut group, "hook:1", parts(""))), ErrorCode::BadRequest);
+    assert_eq!(code(run(&mut group, "eve", parts("two"))), ErrorCode::NotAMember);
+    assert_eq!(group.head_seq(), 0);
+    run(&mut group, "hook:1", parts("two"));
+    assert!(ack(&run(&mut group, "hook:1", parts("two"))).duplicate);
+    assert_eq!((ack(&run(&mut group, "hook:1", post("q", "two"))).seq, group.head_seq()), (2, 2));
+}
+
+#[test]
 fn only_a_hook_has_a_username_and_deletion_removes_it() {
     let shown = |name: &str, command: Command, transform: fn(Message) -> Message| {
         let by = Actor { device: Some(DeviceId::new("CI").unwrap()), ..actor(name) };
