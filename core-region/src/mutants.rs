@@ -11,6 +11,7 @@ use conversation::sequencer::Conversation;
 use wire::change::{Change, Event, Role, Setting};
 use wire::command::{Actor, Answer, Command, MlsCommand, UserCommand};
 use wire::message::Body;
+use wire::mls::ApplicationHeader;
 
 /// Returns whether the simulator has enabled this mutant.
 pub(crate) fn is_active(_name: &str) -> bool {
@@ -22,8 +23,15 @@ pub(crate) fn corrupt_command(command: &mut Command) {
     if let Command::User(UserCommand::Send(draft)) = command
         && let Some(ciphertext) = draft.body.ciphertext()
         && is_active("stale-send-accepted")
+        && let Some(header) = ApplicationHeader::parse(ciphertext)
+        && header.position().is_some()
     {
-        draft.body = Body::mls(ciphertext.clone(), false);
+        // The sender now claims to know every change.
+        let tag = header.franking_tag();
+        let position = tag.as_ptr_range().end.addr() - ciphertext.as_ptr().addr();
+        let mut altered = ciphertext.to_vec();
+        altered[position..][..size_of::<u64>()].fill(u8::MAX);
+        draft.body = Body::mls(altered);
     }
     if let Command::DryRun { command: inner, .. } = command
         && is_active("dry-run-commits")

@@ -124,7 +124,7 @@ async fn messages_are_checked_against_the_epoch(mesh: &Mesh) {
     assert_eq!(welcome["welcome"], bob.state(&id).await["welcome"]);
     let mut bobs = bob.join(&id).await;
 
-    assert_eq!(ann.send(&id, encrypt(&mut group, "hello"), true).await.body["seq"], 1);
+    assert_eq!(ann.send(&id, encrypt(&mut group, "hello")).await.body["seq"], 1);
     assert_eq!(
         decrypt(&mut bobs, &socket.next_of("message.new").await["payload"]["ciphertext"]),
         "hello"
@@ -140,14 +140,19 @@ async fn messages_are_checked_against_the_epoch(mesh: &Mesh) {
 
     socket.send_message(&id, "plain", "plaintext").await.unwrap();
     assert_eq!(socket.next_of("error").await["payload"]["code"], "bad_request");
-    assert_eq!(bob.send(&id, "AAEAAg==".into(), false).await.code(), "bad_request");
+    assert_eq!(bob.send(&id, "AAEAAg==".into()).await.code(), "bad_request");
     let large = encrypt(&mut bobs, &"x".repeat(33 * 1024));
-    assert_eq!(bob.send(&id, large, false).await.code(), "too_large");
-    for expected in ["", "", "mls_stale_epoch"] {
-        group = ann.commit(&id, Commit::new(&group, &[], &[])).await;
-        assert_eq!(bob.send(&id, encrypt(&mut bobs, "late"), true).await.code(), "mls_stale_epoch");
-        assert_eq!(bob.send(&id, encrypt(&mut bobs, "late"), false).await.code(), expected);
-    }
+    assert_eq!(bob.send(&id, large).await.code(), "too_large");
+    ann.commit(&id, Commit::new(&group, &[], &[])).await;
+    assert_eq!(bob.send(&id, encrypt(&mut bobs, "late")).await.code(), "mls_stale_epoch");
+    // A client may still name the requirement, and cannot turn it off.
+    let ciphertext = encrypt(&mut group, "late");
+    let mut late =
+        json!({"client_msg_id": "l", "ciphertext": ciphertext, "require_current_epoch": false});
+    let path = format!("/v1/conversations/{id}/messages/1");
+    assert_eq!(ann.user.code("PATCH", &path, late.clone()).await, "mls_stale_epoch");
+    late["conversation_id"] = json!(id);
+    assert_eq!(ann.user.code("POST", "/v1/messages", late).await, "mls_stale_epoch");
 }
 
 async fn invalid_commits_leave_no_trace(mesh: &Mesh) {
@@ -195,13 +200,13 @@ async fn removed_members_and_deleted_devices_must_leave(mesh: &Mesh) {
     let proposed: Vec<_> = proposals.iter().map(|it| [&it["kind"], &it["user_id"]]).collect();
     assert_eq!(proposed, [["remove", "gus"], ["remove", "hal"]]);
     assert!(fay.claim(&["hal"]).await.is_empty());
-    assert_eq!(fay.send(&id, encrypt(&mut group, "no"), true).await.code(), "mls_client_mismatch");
+    assert_eq!(fay.send(&id, encrypt(&mut group, "no")).await.code(), "mls_client_mismatch");
     let partial = Commit::new(&group, &[], &[&gus]).body;
     assert_eq!(fay.post(&id, "", &partial).await.code(), "mls_client_mismatch");
 
     let mut group = fay.commit(&id, Commit::new(&group, &[], &[&gus, &hal])).await;
     assert_eq!(fay.state(&id).await["devices"], json!([{"user_id": "fay", "device_id": "phone"}]));
-    assert_eq!(fay.send(&id, encrypt(&mut group, "yes"), true).await.code(), "");
+    assert_eq!(fay.send(&id, encrypt(&mut group, "yes")).await.code(), "");
     let again = Commit::new(&group, &[hal.key_package()], &[]);
     assert_eq!(fay.post(&id, "", &again.body).await.code(), "mls_client_mismatch");
 }
@@ -242,7 +247,7 @@ async fn reports_are_verified_by_franking(mesh: &Mesh) {
     // The sender's position follows the tag.
     let tag = [tag, vec![0xff; 16]].concat();
     let message = group.encrypt_application_message(&[&key[..], content].concat(), tag).unwrap();
-    mal.send(&id, encode(&message), true).await;
+    mal.send(&id, encode(&message)).await;
     for (plaintext, status) in [(br#"{"body":"invented"}"#, 400), (content, 201)] {
         let franking = json!({"plaintext": BASE64.encode(plaintext), "key": BASE64.encode(&key)});
         let report =
@@ -279,18 +284,17 @@ async fn creation_follows_settings_and_blocks(mesh: &Mesh) {
     let id = text(&opened["conversation_id"]);
     assert_ne!(plain["conversation_id"], id);
     let mut group = pam.start(&id, &["oli"]).await;
-    assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "blocked");
+    assert_eq!(pam.send(&id, encrypt(&mut group, "hi")).await.code(), "blocked");
     group = pam.commit(&id, Commit::new(&group, &[], &[])).await;
     assert_eq!(oli.events(&id, "mls.commit").await.len(), 2);
     oli.user.request_ok("DELETE", "/v1/blocks/pam", Value::Null).await;
-    assert_eq!(pam.send(&id, encrypt(&mut group, "hi"), true).await.code(), "");
+    assert_eq!(pam.send(&id, encrypt(&mut group, "hi")).await.code(), "");
     oli.user.request_ok("PUT", "/v1/blocks/pam", Value::Null).await;
     let report = json!({"device_id": "phone", "from_seq": 1, "to_seq": 1});
     assert_eq!(oli.post(&id, "/unreadable", &report).await.status, 204);
     assert!(pam.events(&id, "mls.unreadable").await.is_empty());
     oli.user.request_ok("DELETE", "/v1/blocks/pam", Value::Null).await;
-    let misplaced =
-        pam.send(&text(&plain["conversation_id"]), encrypt(&mut group, "hi"), true).await;
+    let misplaced = pam.send(&text(&plain["conversation_id"]), encrypt(&mut group, "hi")).await;
     assert_eq!(misplaced.code(), "bad_request");
 }
 
@@ -331,7 +335,7 @@ async fn an_erased_user_is_in_no_handshake_or_key_package() {
     group.process_incoming_message(decode(&own.body["commit"])).unwrap();
     leaver.commit(&active, own).await;
     let (idle, _) = leaver.create(&["keptcontrol"]).await;
-    ann.send(&active, encrypt(&mut group, "hello"), true).await;
+    ann.send(&active, encrypt(&mut group, "hello")).await;
     let report = json!({"device_id": DEVICE, "from_seq": 1, "to_seq": 1});
     assert_eq!(leaver.post(&active, "/unreadable", &report).await.status, 204);
     let (lagging, lagged, missed) = Box::pin(commit_missed_by_a_member(&mesh, ERASED)).await;

@@ -1,6 +1,6 @@
 // Tests `@hearth/client/mls` against a real mesh. These tests need no browser.
 
-import { MemoryStore } from "@hearth/client";
+import { Http, MemoryStore } from "@hearth/client";
 import { isEncrypted, MemoryKeyStore } from "@hearth/client/mls";
 import { expect } from "@playwright/test";
 import { type Device, test } from "./devices.ts";
@@ -312,18 +312,25 @@ test("after a restore from backup, a device that is ahead of the server reads on
   await expect.poll(() => bob.encryption.search("lost")).toEqual([]);
 
   await bob.send(other, "meanwhile");
-  await bob.stop();
+  await Promise.all([ann.stop(), bob.stop()]);
+  // Only a salvage stores a message of an old epoch, so the responses show it in place of another.
+  const http = new Http({ edges: [ann.edge], token: () => ann.token() });
+  const current = (await http.get(route, { path: { id: other } })).messages[0]?.ciphertext ?? "";
+  const standIn = `${current.slice(0, -12)}AAAAAAAA${current.slice(-4)}`;
   const { ciphertext, client_msg_id = "" } = original ?? {};
-  await ann.http.post("/v1/messages", {
-    body: { conversation_id: other, client_msg_id, ciphertext },
-  });
+  const body = { conversation_id: other, client_msg_id, ciphertext: standIn };
+  await http.post("/v1/messages", { body });
+  const showing =
+    (fields: string): typeof bob.intercept =>
+    async ({ url }, send) => {
+      const response = await send();
+      if (!/\/(changes|messages)\?/.test(url)) return response;
+      const text = (await response.text()).replace(`"${standIn}"`, `"${ciphertext}"${fields}`);
+      return new Response(text, { status: response.status });
+    };
   // It is a replay unless the server marks it as recovered, which the user then sees.
-  await ann.expectHistory(other, ["meanwhile", "not_authentic"]);
-  bob.intercept = async ({ url }, send) => {
-    const response = await send();
-    if (!url.includes("/changes?")) return response;
-    const marked = (await response.text()).replace(`"${ciphertext}"`, '$&,"recovered":true');
-    return new Response(marked, { status: response.status });
-  };
+  ann.intercept = showing("");
+  await (await ann.start()).expectHistory(other, ["meanwhile", "not_authentic"]);
+  bob.intercept = showing(',"recovered":true');
   await (await bob.start()).expectHistory(other, ["meanwhile", "recovered"]);
 });

@@ -383,7 +383,7 @@ impl OpenMls {
                 let data = [&rand::random::<[u8; 32]>()[..], content.as_bytes()].concat();
                 let (tag, data) = (BASE64.encode(&tag(&data)), BASE64.encode(&data));
                 let encrypt = json!({"do": "encrypt", "data": data, "authenticated_data": tag});
-                let message = json!({"conversation_id": id, "client_msg_id": name, "require_current_epoch": true,
+                let message = json!({"conversation_id": id, "client_msg_id": name,
                                      "ciphertext": self.driver.ok(encrypt).await["message"]});
                 ack = request(&self.user, "POST", "/v1/messages?device_id=d", message).await;
             }

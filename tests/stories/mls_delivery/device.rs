@@ -178,8 +178,9 @@ impl Device {
         .await;
     }
 
-    pub(crate) async fn send(&self, id: &str, ciphertext: Value, is_strict: bool) -> HttpResponse {
-        let message = json!({"conversation_id": id, "client_msg_id": unique_id(), "ciphertext": ciphertext, "require_current_epoch": is_strict});
+    pub(crate) async fn send(&self, id: &str, ciphertext: Value) -> HttpResponse {
+        let message =
+            json!({"conversation_id": id, "client_msg_id": unique_id(), "ciphertext": ciphertext});
         self.user.request("POST", "/v1/messages", message).await
     }
 

@@ -106,8 +106,8 @@ async fn a_failover_stops_sends_until_a_member_commits() {
     group.process_incoming_message(decode(&external.body["commit"])).unwrap();
     tablet.commit(&id, external).await;
     let message = encrypt_at(&mut group, "early", position(&phone, &id).await);
-    assert_eq!(phone.send(&id, message, true).await.code(), "mls_client_mismatch");
+    assert_eq!(phone.send(&id, message).await.code(), "mls_client_mismatch");
     let mut group = phone.commit(&id, Commit::new(&group, &[], &[])).await;
     let message = encrypt_at(&mut group, "checked", position(&phone, &id).await);
-    assert_eq!(phone.send(&id, message, true).await.code(), "");
+    assert_eq!(phone.send(&id, message).await.code(), "");
 }

@@ -38,7 +38,7 @@ pub(super) async fn pipelined_sends_keep_their_order_and_stop_at_a_new_member(me
     let (id, mut group) = sender.create(&["piped"]).await;
     let mut socket = sender.user.connect().await;
     let mut frame = |text: &str, position| {
-        let payload = json!({"ciphertext": encrypt_at(&mut group, text, position), "require_current_epoch": true});
+        let payload = json!({"ciphertext": encrypt_at(&mut group, text, position)});
         json!({"type": "message.send", "conversation_id": id, "client_msg_id": text, "payload": payload})
     };
     let before @ [ver, epoch] = position(&sender, &id).await;
@@ -74,7 +74,7 @@ pub(super) async fn unreadable_messages_are_reported_despite_mutes_and_hidden_hi
         let body = json!({"device_id": "phone", "from_seq": from_seq, "to_seq": 99});
         by.post(&id, "/unreadable", &body).await.code().to_owned()
     };
-    writer.send(&id, encrypt(&mut group, "hidden"), true).await;
+    writer.send(&id, encrypt(&mut group, "hidden")).await;
     assert_eq!(report(&late, 1).await, "not_a_member");
     for (method, path, body) in [
         ("PATCH", "", json!({"history_visibility": "joined"})),
@@ -84,7 +84,7 @@ pub(super) async fn unreadable_messages_are_reported_despite_mutes_and_hidden_hi
         writer.user.request_ok(method, &format!("/v1/groups/{id}{path}"), body).await;
     }
     for text in ["two", "three"] {
-        writer.send(&id, encrypt(&mut group, text), true).await;
+        writer.send(&id, encrypt(&mut group, text)).await;
     }
     for reader in [&late, &shy] {
         let receipts = format!("/v1/conversations/{id}/receipts");

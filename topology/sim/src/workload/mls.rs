@@ -131,7 +131,6 @@ impl Race {
         round: u32,
         answers: &mut Answers,
     ) -> anyhow::Result<()> {
-        let is_strict = round.is_multiple_of(PRECONDITION_ROUNDS);
         let mut data = vec![0; 32];
         for field in ["ver", "epoch"] {
             data.extend(won.ack[field].as_u64().context("an incomplete ack")?.to_be_bytes());
@@ -139,7 +138,7 @@ impl Race {
         let mut message = |client_msg_id: &str| {
             let message = won.groups[0].encrypt_application_message(b"hi", data.clone())?;
             anyhow::Ok(
-                json!({"conversation_id": id, "client_msg_id": client_msg_id, "ciphertext": encode(&message)?, "require_current_epoch": is_strict}),
+                json!({"conversation_id": id, "client_msg_id": client_msg_id, "ciphertext": encode(&message)?}),
             )
         };
         let client_msg_id = format!("m{round}");
@@ -148,7 +147,7 @@ impl Race {
         ensure!(status < 300 || self.may_fork(), "{client_msg_id}: {answer}");
         answers.accepted.extend((status < 300).then(|| client_msg_id.clone()));
         answers.encrypted_for.insert(client_msg_id, won.id.clone());
-        if is_strict {
+        if round.is_multiple_of(PRECONDITION_ROUNDS) {
             let path = format!("/v1/groups/{}/members", id.as_str().context("no id")?);
             self.expect(0, "POST", &path, json!({"add": [format!("guest-{round}")]})).await?;
             let (status, answer) =

@@ -84,7 +84,6 @@ pub struct Payload {
     pub seq: Option<u64>,
     /// The MLS message.
     pub ciphertext: Bytes,
-    require_current_epoch: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     reply_to: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -105,7 +104,6 @@ impl Payload {
         Self {
             seq: message.edit_of,
             ciphertext,
-            require_current_epoch: true,
             reply_to: new.and_then(|it| it.reply_to),
             thread: new.and_then(|it| it.thread),
             attachments: files.map(|it| Media { media_id: it.media_id.clone() }).collect(),

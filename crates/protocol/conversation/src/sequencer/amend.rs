@@ -148,17 +148,13 @@ impl Conversation {
         Caller { actor, standing }: Caller<'_>,
         client_msg_id: ClientMsgId,
         seq: u64,
-        mut amendment: Amendment,
+        amendment: Amendment,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         if self.id.kind == ConversationKind::User {
             return Err(not_found());
         }
         check_amendment(&amendment)?;
-        let require_current_epoch = match &mut amendment {
-            Amendment::Edit(edit) => super::mls::take_epoch_requirement(&mut edit.draft.body),
-            Amendment::Delete | Amendment::React { .. } => false,
-        };
         let fingerprint = fingerprint_of_amendment(seq, &amendment);
         let expected = if let Amendment::Edit(edit) = &amendment {
             self.fingerprint_of_retry(&actor.user, &edit.draft, |draft| {
@@ -194,7 +190,7 @@ impl Conversation {
                 if edit.draft.mentions.iter().any(UserId::is_everyone) {
                     rights::check(&standing, Action::MentionAll)?;
                 }
-                self.check_encryption(context, actor, &edit.draft.body, require_current_epoch)?;
+                self.check_encryption(context, actor, &edit.draft.body)?;
                 let by = Requester { by: &actor.user, client_msg_id, fingerprint };
                 Event::Revised(revise(ts_ms, sent, by, Some(edited(sent, edit))))
             }

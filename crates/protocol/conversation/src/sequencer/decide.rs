@@ -311,7 +311,7 @@ impl Conversation {
         &self,
         context: DecisionContext<'_>,
         Caller { actor, standing }: Caller<'_>,
-        mut draft: Draft,
+        draft: Draft,
         stored: Option<&DedupeEntry>,
     ) -> Result<Decision, Refusal> {
         if self.id.kind == ConversationKind::User {
@@ -322,7 +322,6 @@ impl Conversation {
         }
         check_draft(&draft)?;
         check_not_empty(&draft.body, &draft.attachments)?;
-        let require_current_epoch = super::mls::take_epoch_requirement(&mut draft.body);
         let expected = self.fingerprint_of_retry(&actor.user, &draft, fingerprint);
         let duplicate =
             self.find_duplicate(context, actor, &draft.client_msg_id, expected, stored)?;
@@ -332,7 +331,7 @@ impl Conversation {
         if draft.mentions.iter().any(UserId::is_everyone) {
             rights::check(&standing, Action::MentionAll)?;
         }
-        self.check_encryption(context, actor, &draft.body, require_current_epoch)?;
+        self.check_encryption(context, actor, &draft.body)?;
         for (field, seq) in [("reply_to", draft.reply_to), ("thread", draft.thread)] {
             if seq.is_some_and(|seq| seq > self.head_seq) {
                 return Err(Refusal::new(

@@ -34,8 +34,6 @@ use crate::moving::DecisionContext;
 use crate::projection::{MlsDeviceRow, MlsGroupRow};
 use crate::rights::Action;
 
-pub(super) use messages::take_epoch_requirement;
-
 /// Upper estimate of the size of one device without its key package, in bytes.
 const DEVICE_BYTES: usize = 512;
 

@@ -305,7 +305,7 @@ impl Mls {
             Action::Send(user) => {
                 let epoch = state.verified[user].as_ref().unwrap().epoch + 1;
                 let message = [&[0, 1, 0, 2, 1, b'g'][..], &epoch.to_be_bytes(), &[1, 0, 0, 1, 7]];
-                let body = Body::mls(message.concat(), false);
+                let body = Body::mls(message.concat());
                 let draft = Draft { body, ..Draft::text(id("message", user), "") };
                 if state.decide(user, UserCommand::Send(draft)) {
                     state.acked.push(id("message", user));

@@ -46,10 +46,6 @@ pub struct MessageContent {
     /// bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ciphertext: Option<Base64>,
-    /// In a request with `ciphertext`, rejects the message unless it is encrypted for the current
-    /// MLS epoch and no removal is pending.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub require_current_epoch: bool,
 }
 
 impl<'de> Deserialize<'de> for MessageContent {
@@ -66,8 +62,6 @@ impl<'de> Deserialize<'de> for MessageContent {
             #[serde(default)]
             attachments: Vec<AttachmentPayload>,
             ciphertext: Option<Base64>,
-            #[serde(default)]
-            require_current_epoch: bool,
         }
         let it = Fields::deserialize(from)?;
         let body = it.body.or_else(|| it.ciphertext.is_some().then(String::new));
@@ -79,7 +73,6 @@ impl<'de> Deserialize<'de> for MessageContent {
             meta: it.meta,
             attachments: it.attachments,
             ciphertext: it.ciphertext,
-            require_current_epoch: it.require_current_epoch,
         })
     }
 }
@@ -188,16 +181,8 @@ impl Eq for Meta {}
 
 impl MessageContent {
     /// The JSON field names.
-    const FIELDS: [&str; 8] = [
-        "body",
-        "reply_to",
-        "thread",
-        "mentions",
-        "meta",
-        "attachments",
-        "ciphertext",
-        "require_current_epoch",
-    ];
+    const FIELDS: [&str; 7] =
+        ["body", "reply_to", "thread", "mentions", "meta", "attachments", "ciphertext"];
 
     /// Creates a text-only message.
     #[must_use]
@@ -216,7 +201,6 @@ impl MessageContent {
             meta: draft.meta.clone().and_then(Meta::new),
             attachments: draft.attachments.iter().map(AttachmentPayload::from_attachment).collect(),
             ciphertext: draft.body.ciphertext().cloned().map(Base64),
-            require_current_epoch: draft.body.requires_current_epoch(),
         }
     }
 
@@ -236,16 +220,7 @@ impl MessageContent {
         self,
         client_msg_id: ClientMsgId,
     ) -> Result<Draft, (ErrorCode, String)> {
-        let Self {
-            body,
-            reply_to,
-            thread,
-            mentions,
-            meta,
-            attachments,
-            ciphertext,
-            require_current_epoch,
-        } = self;
+        let Self { body, reply_to, thread, mentions, meta, attachments, ciphertext } = self;
         let too_large = |message| Err((ErrorCode::TooLarge, message));
         if let Some(Base64(ciphertext)) = &ciphertext {
             if !body.is_empty() {
@@ -280,7 +255,7 @@ impl MessageContent {
         Attachment::check_all(&attachments)?;
         let mut draft = Draft::text(client_msg_id, body);
         if let Some(Base64(ciphertext)) = ciphertext {
-            draft.body = Body::mls(ciphertext, require_current_epoch);
+            draft.body = Body::mls(ciphertext);
         }
         Ok(Draft { reply_to, thread, mentions, meta, attachments, ..draft })
     }
@@ -291,6 +266,8 @@ pub(super) fn split(object: &str) -> serde_json::Result<(MessageContent, Fields<
     let content = serde_json::from_str(object)?;
     let mut fields: Fields<'_> = serde_json::from_str(object)?;
     fields.retain(|name, _| !MessageContent::FIELDS.contains(&name.as_str()));
+    // Clients may ask for this check, which always applies.
+    fields.remove("require_current_epoch");
     Ok((content, fields))
 }
 
@@ -348,7 +325,6 @@ mod tests {
             meta: Meta::new("1".into()),
             attachments: vec![AttachmentPayload::new("med_1")],
             ciphertext: Some(Base64::default()),
-            require_current_epoch: true,
         };
         let printed: serde_json::Map<String, serde_json::Value> =
             serde_json::from_str(&serde_json::to_string(&content).unwrap()).unwrap();

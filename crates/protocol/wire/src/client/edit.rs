@@ -36,9 +36,9 @@ pub struct EditMessage {
     /// bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ciphertext: Option<Base64>,
-    /// In a request with `ciphertext`, rejects the message unless it is encrypted for the current
-    /// MLS epoch and no removal is pending.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Ignored, because the check always applies.
+    #[serde(default, skip_serializing)]
+    #[cfg_attr(feature = "schema", schemars(skip))]
     pub require_current_epoch: bool,
 }
 
@@ -50,12 +50,12 @@ impl EditMessage {
     pub fn into_edit(self) -> Result<Edit, (ErrorCode, String)> {
         let id = ClientMsgId::new(self.client_msg_id);
         let id = id.map_err(|error| (ErrorCode::BadRequest, error.to_string()))?;
-        let Self { body, ciphertext, require_current_epoch, .. } = self;
+        let Self { body, ciphertext, .. } = self;
         if body.is_none() && ciphertext.is_none() {
             return Err((ErrorCode::BadRequest, "body is missing".into()));
         }
         let text = MessageContent::text(body.unwrap_or_default());
-        let content = MessageContent { ciphertext, require_current_epoch, ..text };
+        let content = MessageContent { ciphertext, ..text };
         into_edit(id, content, self.mentions, self.meta)
     }
 }

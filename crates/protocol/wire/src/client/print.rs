@@ -119,10 +119,10 @@ fn print<T: Serialize>(value: &T) -> String {
 }
 
 fn edit_payload(seq: u64, edit: &Edit) -> EditPayload {
-    let MessageContent { body, mentions, meta, ciphertext, require_current_epoch, .. } =
+    let MessageContent { body, mentions, meta, ciphertext, .. } =
         MessageContent::from_draft(&edit.draft);
     let mentions = (!edit.keeps_mentions).then_some(mentions);
     let meta = (!edit.keeps_meta).then(|| meta.unwrap_or_else(Meta::null));
     let body = ciphertext.is_none().then_some(body);
-    EditPayload { seq, body, mentions, meta, ciphertext, require_current_epoch }
+    EditPayload { seq, body, mentions, meta, ciphertext }
 }

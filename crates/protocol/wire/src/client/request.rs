@@ -294,10 +294,6 @@ pub struct EditPayload {
     /// bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ciphertext: Option<Base64>,
-    /// In a request with `ciphertext`, rejects the message unless it is encrypted for the current
-    /// MLS epoch and no removal is pending.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub require_current_epoch: bool,
 }
 
 /// Payload of `message.delete`.
@@ -385,17 +381,13 @@ impl RawEnvelope<'_> {
                 Ok(RequestBody::Send { conversation, draft })
             }
             "message.edit" => {
-                let EditPayload { seq, body, mentions, meta, ciphertext, require_current_epoch } =
-                    self.payload()?;
+                let EditPayload { seq, body, mentions, meta, ciphertext } = self.payload()?;
                 if body.is_none() && ciphertext.is_none() {
                     // Reports a missing `body` in the same way as for a send.
                     self.payload::<MessageContent>()?;
                 }
-                let content = MessageContent {
-                    ciphertext,
-                    require_current_epoch,
-                    ..MessageContent::text(body.unwrap_or_default())
-                };
+                let content =
+                    MessageContent { ciphertext, ..MessageContent::text(body.unwrap_or_default()) };
                 let edit = into_edit(self.client_msg_id()?, content, mentions, meta)?;
                 self.amend(seq, Amendment::Edit(edit))
             }

@@ -45,29 +45,19 @@ crate::record!(Sealed, Opaque);
 
 /// The scheme of an MLS application message.
 const MLS: &str = "mls";
-/// Like [`MLS`], in a draft that the owner must reject unless it is encrypted for the current epoch.
-const MLS_CURRENT_EPOCH: &str = "mls/current-epoch";
 
 impl Body {
     /// Creates the body for an MLS application message.
     #[must_use]
-    pub fn mls(ciphertext: impl Into<Bytes>, require_current_epoch: bool) -> Self {
-        let scheme =
-            SmolStr::new_static(if require_current_epoch { MLS_CURRENT_EPOCH } else { MLS });
-        Self::Opaque(Opaque { scheme, content: ciphertext.into() })
+    pub fn mls(ciphertext: impl Into<Bytes>) -> Self {
+        Self::Opaque(Opaque { scheme: SmolStr::new_static(MLS), content: ciphertext.into() })
     }
 
     /// Returns the MLS application message, if the body is one.
     #[must_use]
     pub fn ciphertext(&self) -> Option<&Bytes> {
         let Self::Opaque(Opaque { scheme, content }) = self else { return None };
-        [MLS, MLS_CURRENT_EPOCH].contains(&scheme.as_str()).then_some(content)
-    }
-
-    /// Returns the flag of [`Body::mls`]. It is never set in a committed message.
-    #[must_use]
-    pub fn requires_current_epoch(&self) -> bool {
-        matches!(self, Self::Opaque(opaque) if opaque.scheme == MLS_CURRENT_EPOCH)
+        (scheme == MLS).then_some(content)
     }
 
     /// Returns the text if the body is plaintext.

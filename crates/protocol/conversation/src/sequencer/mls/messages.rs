@@ -11,24 +11,17 @@ use crate::dedupe::{DedupeEntry, fingerprint_of_message};
 use crate::moving::DecisionContext;
 use crate::sequencer::Conversation;
 
-/// Messages are accepted for the current MLS epoch and the two before it.
+/// Stranded messages are recovered for the current MLS epoch and the two before it.
 pub(super) const EPOCHS_ACCEPTED: usize = 3;
 
-/// Clears and returns [`Body::requires_current_epoch`], which is not part of the message.
-pub(in crate::sequencer) fn take_epoch_requirement(body: &mut Body) -> bool {
-    let ciphertext = body.ciphertext().filter(|_| body.requires_current_epoch()).cloned();
-    ciphertext.map(|ciphertext| *body = Body::mls(ciphertext, false)).is_some()
-}
-
 impl Conversation {
-    /// Checks that a message is encrypted if and only if the conversation is, and that the members
-    /// still have the keys of its epoch.
+    /// Checks that a message is encrypted if and only if the conversation is, and that no removed
+    /// device has the keys of its epoch.
     pub(in crate::sequencer) fn check_encryption(
         &self,
         context: DecisionContext<'_>,
         actor: &Actor,
         body: &Body,
-        require_current_epoch: bool,
     ) -> Result<(), Refusal> {
         let bad = |message| Refusal::new(ErrorCode::BadRequest, message);
         let ciphertext = match (self.id.is_encrypted(), body.ciphertext()) {
@@ -40,20 +33,18 @@ impl Conversation {
         let header = ApplicationHeader::parse(ciphertext);
         let header = header.ok_or_else(|| bad("ciphertext: not an MLS application message"))?;
         let is_current = header.epoch == self.mls.group.epoch;
-        if self.committed_in(&header).is_none() || (require_current_epoch && !is_current) {
+        if self.committed_in(&header).is_none() || !is_current {
             return Err(self.stale_epoch());
         }
-        let sender = actor.device.as_ref().and_then(|it| self.mls.device(&actor.user, it));
-        if sender.is_some_and(is_leaving) || (require_current_epoch && self.mls.removals > 0) {
+        if self.mls.removals > 0 {
             return Err(mismatch("the removal of a device must be committed first"));
         }
         // If the predecessor has only left the cache, the sender encrypts again without naming it.
-        let predecessor = header.predecessor().filter(|_| require_current_epoch);
+        let predecessor = header.predecessor();
         if predecessor.is_some_and(|id| self.dedupe.find(&actor.user, &id).is_none()) {
             return Err(mismatch("the sender's previous message has not been accepted"));
         }
-        let position = header.position().filter(|_| require_current_epoch);
-        position.map_or(Ok(()), |position| self.check_position(context, position))
+        header.position().map_or(Ok(()), |position| self.check_position(context, position))
     }
 
     /// Checks that the sender knew the current commit and all members. A position that fails once

@@ -39,7 +39,7 @@ fn draft(shard: &State, number: usize, predecessor: Option<usize>) -> Draft {
         &authenticated,
         &[0, 1, 7],
     ];
-    let body = Body::mls(message.concat(), true);
+    let body = Body::mls(message.concat());
     Draft { body, ..Draft::text(id("message", number), "") }
 }
 

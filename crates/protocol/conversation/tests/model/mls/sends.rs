@@ -91,7 +91,7 @@ impl Sends {
             &[0, 1, 7],
         ];
         let draft =
-            Draft { body: Body::mls(message.concat(), true), ..Draft::text(id("message", 0), "") };
+            Draft { body: Body::mls(message.concat()), ..Draft::text(id("message", 0), "") };
         let precedes_fork = world.fork > world.shard.group().committed_in.first().copied();
         world.is_accepted = world.shard.decide(0, UserCommand::Send(draft));
         let violation = if !world.is_accepted {

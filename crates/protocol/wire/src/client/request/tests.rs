@@ -84,7 +84,7 @@ fn amendments_round_trip() {
     );
     let sealed = r#"{"seq":7,"ciphertext":"AAEC","require_current_epoch":true}"#;
     let (_, sealed) = frame("message.edit", sealed);
-    assert!(matches!(sealed, Amendment::Edit(edit) if edit.draft.body.requires_current_epoch()));
+    assert!(matches!(sealed, Amendment::Edit(edit) if edit.draft.body.ciphertext().is_some()));
     assert_eq!(frame("message.delete", r#"{"seq":7}"#), (7, Amendment::Delete));
     let react = Amendment::React { emoji: "👍".into(), active: false };
     assert_eq!(frame("reaction.set", r#"{"seq":7,"emoji":"👍","active":false}"#), (7, react));
