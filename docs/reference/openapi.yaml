@@ -72,10 +72,6 @@ paths:
         - streamToken: []
         - {}
       parameters:
-        - name: resume
-          in: query
-          description: 1 announces that the first frame will be `resume` or `sync`. The edge holds back live events until it has responded to that frame.
-          schema: { type: integer, format: int64, minimum: 0, maximum: 1, default: 0 }
         - name: Sec-WebSocket-Protocol
           in: header
           schema: { type: string }

@@ -89,7 +89,7 @@ config::section! {
         hello_wait as "hello_wait_ms": Duration = deprecated("3000") in MILLIS => Duration::from_millis,
         /// How long events are held after `hello` for the client's first frame. If that frame is a
         /// `sync`, its response is sent first.
-        first_frame_wait as "first_frame_wait_ms": Duration = deprecated("250") in MILLIS => Duration::from_millis,
+        first_frame_wait as "first_frame_wait_ms": Duration = deprecated("1000") in MILLIS => Duration::from_millis,
         /// Closes a session with code 4030 if it reads none of its pending data for this long.
         stall_timeout as "stall_timeout_s": Duration = deprecated("30") in SECONDS => Duration::from_secs,
         /// Closes a session with code 4030 if it stays `behind` for this long.
@@ -108,8 +108,8 @@ config::section! {
     internal {
         /// How long an HTTP request waits for [`Limits::page_memory_bytes`] to have room.
         page_wait: Duration = Duration::from_secs(5),
-        /// With `?resume=1`, how long events are held for the client's first frame, and then for the
-        /// response to it.
+        /// How long events are held for the pong of a client that has sent no frame, and for the
+        /// response to its first `sync`.
         resume_wait: Duration = Duration::from_secs(10),
     }
 }

@@ -58,6 +58,7 @@ struct State {
     has_sent_event: bool,
     /// Whether the client can send frames and its next `sync` lists its conversations.
     awaits_sync: bool,
+    is_sync_announced: bool,
     sent_early: SentEarly,
     /// Whether the session is [parked] between two long polls.
     is_parked: bool,
@@ -265,7 +266,7 @@ impl Outbox {
         change(&mut state.settling);
         let is_released = was_held_back && !state.settling.holds_events();
         if is_released && state.awaits_sync {
-            // The announced `sync` did not arrive.
+            // The client did not begin with a `sync`.
             state.events.release();
         }
         let backfill_waker = if is_released { state.backfill_waker.take() } else { None };

@@ -69,7 +69,7 @@ struct Runner {
     counter: u64,
     /// When the session's outbox first overflowed.
     slow_since: Option<Instant>,
-    /// When the events that wait for the response to an announced `sync` are sent without it.
+    /// When the events that wait for the response to the first `sync` are sent without it.
     release_at: Option<Instant>,
     /// The `sync` whose listing waits for the homes of a new session.
     listing: Option<u64>,

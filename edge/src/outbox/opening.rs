@@ -9,15 +9,25 @@ use super::Outbox;
 use super::sent::SentEarly;
 
 impl Outbox {
-    /// Prepares for a client that can send frames. If it has announced a `sync` or `resume`, only
+    /// Prepares for a client that can send frames. If its first one is a `sync` or `resume`, only
     /// the conversations that it names are delivered until [`Self::release`] is called.
     pub(crate) fn expect_sync(&self, is_announced: bool) {
         let mut state = self.state.lock();
         state.awaits_sync = true;
         state.sent_early = SentEarly::Recording(BTreeMap::new());
-        if is_announced {
-            state.events.hold();
-        }
+        state.is_sync_announced = is_announced;
+        state.events.hold();
+    }
+
+    /// Returns whether the client has promised in its URL to begin with a `sync` or `resume`.
+    pub(crate) fn is_sync_announced(&self) -> bool {
+        self.state.lock().is_sync_announced
+    }
+
+    /// Queues a ping, whose pong follows every frame that the client has sent in response to `hello`.
+    pub(crate) fn probe(&self) {
+        self.state.lock().ping = true;
+        self.waker.wake();
     }
 
     /// Records that the client sent `resume`, whose response omits the changes already sent.
@@ -44,13 +54,13 @@ impl Outbox {
         self.state.lock().awaits_sync = true;
     }
 
-    /// Makes the further events of a named conversation wait for the response to an announced
+    /// Makes the further events of a named conversation wait for the response to the first
     /// `sync`, if that is still outstanding.
     pub(crate) fn hold_again(&self, conversation: &ConversationId) {
         self.state.lock().events.hold_again(conversation);
     }
 
-    /// Returns whether any events wait for the response to an announced `sync`.
+    /// Returns whether any events wait for the response to the first `sync`.
     pub(crate) fn is_holding(&self) -> bool {
         self.state.lock().events.is_holding()
     }

@@ -28,8 +28,8 @@ use crate::mutants;
 use crate::outbox::frame::{self, Echo};
 use crate::route::feed::Watches as _;
 
-/// How long events are held for the `sync` that follows a rejected `resume`, if the client announced
-/// it with `?resume=1`. It allows for a round trip on a slow link.
+/// How long events are held for the `sync` that follows a rejected `resume`. It allows for a round
+/// trip on a slow link.
 const FALLBACK_WAIT: Duration = Duration::from_secs(2);
 
 /// Issues the resume ticket of a session.
@@ -80,8 +80,7 @@ pub(super) async fn resume(
             session.end_requests(backfill::weight(after.len()));
             // Give the client time to fall back to a `sync`.
             session.outbox.settle(Settling::cancel_sync);
-            let minimum = if session.outbox.is_holding() { FALLBACK_WAIT } else { Duration::ZERO };
-            tokio::time::sleep(sessions.env.limits.first_frame_wait.max(minimum)).await;
+            tokio::time::sleep(sessions.env.limits.first_frame_wait.max(FALLBACK_WAIT)).await;
             session.outbox.settle(Settling::stop_waiting);
         }
     }

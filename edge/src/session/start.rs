@@ -203,10 +203,10 @@ async fn list_at_home(
     session: &Session,
     stream: ConversationId,
 ) -> Option<Listing> {
-    let is_sync_announced = session.outbox.is_holding();
+    let may_sync = session.outbox.is_holding();
     while !session.outbox.is_closed() {
         let left = async {
-            if !is_sync_announced {
+            if !may_sync {
                 return Ok(None);
             }
             sessions.backfills.list_left(session, stream).await.map(Some)

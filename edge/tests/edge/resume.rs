@@ -73,6 +73,19 @@ async fn resuming_at_another_edge_ends_the_old_session() {
 }
 
 #[tokio::test]
+async fn no_live_event_overtakes_the_first_sync_of_a_client_on_a_slow_link() {
+    let harness = Harness::start().await;
+    let group = harness.group("ann", &["bob"]);
+    harness.send_message("ann", group, "m1", "missed");
+    let mut bob = harness.session("bob").await;
+    harness.send_message("ann", group, "m2", "live");
+    // A client that reads nothing returns no pong, like one whose frames are still on their way.
+    tokio::time::sleep(Duration::from_millis(1_300)).await;
+    bob.sync(group, 0).await;
+    assert_eq!(bob.synced().await.0, [1, 2]);
+}
+
+#[tokio::test]
 async fn a_ticket_from_a_crashed_edge_is_accepted_once_by_another_edge() {
     let harness = Harness::start().await;
     let conversation = harness.group("ann", &["bob"]);

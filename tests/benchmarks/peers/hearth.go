@@ -80,7 +80,7 @@ func (h hearth) createRoom(members []string) string {
 
 // catchUp connects, and sends the session's first frame.
 func (h hearth) catchUp(s *session) {
-	url := strings.Replace(h.url, "http", "ws", 1) + "/v1/stream?resume=1"
+	url := strings.Replace(h.url, "http", "ws", 1) + "/v1/stream"
 	s.dial(url, http.Header{"Authorization": {"Bearer " + s.token}}, "\n")
 	var hello struct{ Payload struct{ Resume string } }
 	check(json.Unmarshal(s.waitForText(`"type":"hello"`), &hello))

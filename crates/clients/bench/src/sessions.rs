@@ -124,6 +124,10 @@ impl Sessions {
         while let Some((session, dialled)) = dials.next().await {
             let Connected { socket, hello, deferrals } = dialled?;
             let (frames, frames_rx) = mpsc::channel(FRAMES_MAX);
+            if matches!(role, Role::Receiver) {
+                // An edge holds back events until the first frame.
+                frames.try_send(r#"{"type":"ping"}"#.to_owned())?;
+            }
             (self.frames[session], self.tickets[session]) = (Some(frames), hello.resume);
             self.deferrals += deferrals;
             let (prefix, arrivals_tx) = (self.prefix.clone(), self.arrivals_tx.clone());

@@ -148,8 +148,7 @@ fn upgrade_request(url: &str, token: &str) -> Result<Request<()>, DialError> {
             retry_after: None,
         })?;
     bearer.set_sensitive(true);
-    // The first frame of every session is a `resume` or a `sync`.
-    Request::get(format!("ws://{}/v1/stream?resume=1", edge.text))
+    Request::get(format!("ws://{}/v1/stream", edge.text))
         .header(header::HOST, &edge.text)
         .header(header::CONNECTION, "Upgrade")
         .header(header::UPGRADE, "websocket")

@@ -75,8 +75,10 @@ struct Pump<'a, S> {
     must_yield: bool,
     /// Runs while the client is not read because it floods.
     pause: Option<Pin<Box<Sleep>>>,
-    /// Holds events back until the client's first frame, or until it fires.
+    /// Holds events back until the client's first frame. When it fires, the client is probed.
     settle: Option<Pin<Box<Sleep>>>,
+    /// Whether a pong ends that wait. It shows that the client is silent and not just far away.
+    is_probing: bool,
     /// Bounds how long queued responses may delay a close.
     close_timer: Option<Pin<Box<Sleep>>>,
     throttled_read: Option<Box<Throttled<Utf8Bytes>>>,
@@ -90,8 +92,11 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut Socket<S>,
 ) -> End {
     let limits = &shared.env.limits;
-    let wait =
-        if session.outbox.is_holding() { limits.resume_wait } else { limits.first_frame_wait };
+    let wait = if session.outbox.is_sync_announced() {
+        limits.resume_wait
+    } else {
+        limits.first_frame_wait
+    };
     let settle = Some(Box::pin(tokio::time::sleep(wait)));
     let (bad_frames, close_timer, throttled_read, throttled_write) = Default::default();
     let mut pump = Pump {
@@ -103,6 +108,7 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
         must_yield: false,
         pause: None,
         settle,
+        is_probing: false,
         close_timer,
         throttled_read,
         throttled_write,
@@ -116,10 +122,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         self.session.outbox.register(cx);
         // A throttled inbound frame may be the client's first, and may be a `sync`.
-        if self.throttled_read.is_none()
+        while self.throttled_read.is_none()
             && self.settle.as_mut().is_some_and(|sleep| sleep.as_mut().poll(cx).is_ready())
         {
-            self.settle();
+            if std::mem::replace(&mut self.is_probing, true) {
+                self.settle();
+            } else {
+                self.session.outbox.probe();
+                self.settle =
+                    Some(Box::pin(tokio::time::sleep(self.shared.env.limits.resume_wait)));
+            }
         }
         for _ in 0..FRAMES_PER_POLL {
             if let Poll::Ready(gone) = self.write(cx) {
@@ -287,6 +299,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 .then_some(End::Close(ABUSE))
             }
             Incoming::Heartbeat => {
+                if self.is_probing {
+                    self.settle();
+                }
                 self.count_wasted(1, now_ms);
                 None
             }

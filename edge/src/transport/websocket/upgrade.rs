@@ -32,7 +32,7 @@ pub(crate) type IntoStream = fn(Upgraded) -> Result<(CountedStream, Bytes), Upgr
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct StreamParams {
-    /// 1 if the client's first frame will be `resume` or `sync`.
+    /// 1 promises that the first frame is `resume` or `sync`, which only prolongs the wait for it.
     #[serde(default)]
     resume: u8,
 }

@@ -31,8 +31,7 @@ const CLOSE_CODES: Record<number, Failure["code"]> = {
 
 export function openWebSocket(settings: Settings, edge: string, streamToken: string): Link {
   const Socket = settings.WebSocket ?? WebSocket;
-  // The first frame of every session is a `resume` or a `sync`.
-  const url = `${edge.replace(/^http/, "ws")}/v1/stream?resume=1`;
+  const url = `${edge.replace(/^http/, "ws")}/v1/stream`;
   const socket = new Socket(url, ["hearth.v1", `hearth.token.${streamToken}`]) as WebSocket;
   const link: Link = {
     send(frame) {

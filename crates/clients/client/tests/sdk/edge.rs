@@ -50,7 +50,7 @@ impl Edge {
         let stream = self.stream().await;
         #[allow(clippy::result_large_err, reason = "the library's own signature")]
         let select = |request: &Request, mut response: Response| {
-            assert_eq!(request.uri(), "/v1/stream?resume=1");
+            assert_eq!(request.uri(), "/v1/stream");
             assert_eq!(request.headers()["authorization"], format!("Bearer {}", self.token));
             response.headers_mut().insert("sec-websocket-protocol", "hearth.v1".parse().unwrap());
             Ok::<_, ErrorResponse>(response)

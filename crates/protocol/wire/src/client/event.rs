@@ -223,7 +223,7 @@ pub struct Listing {
     #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub vers: BTreeMap<ConversationId, u64>,
     /// The `ver` of the removal in each unencrypted conversation that the user has left in the last 30
-    /// days, up to 1,000. Present if the client connected with `resume=1`, unless `partial` is set.
+    /// days, up to 1,000. Present on a WebSocket, unless `partial` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<BTreeMap<String, u64>>"))]
     pub left: Option<BTreeMap<ConversationId, u64>>,
