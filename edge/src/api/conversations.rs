@@ -82,7 +82,11 @@ pub(crate) async fn create_group(
     let CreateGroup { name, members, home_region, .. } = request;
     let members = user_ids(&members)?;
     let tenant = shared.env.world.tenancy(&user.actor.tenant);
-    let earlier = group.earlier(&shared).await?;
+    let zone = shared.env.world.zone_of(&user.actor.tenant);
+    let is_home_fixed = home_region.is_some()
+        || tenant.is_some_and(|it| it.home.is_some())
+        || zone.is_some_and(|it| it.regions.len() == 1);
+    let earlier = group.earlier(&shared, is_home_fixed).await?;
     if let Some(id) = earlier {
         match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
             // The creation may have been lost with its region.
@@ -100,9 +104,8 @@ pub(crate) async fn create_group(
     check_conversation_quota(&shared, &user.actor).await?;
     naming::check_members(&shared, &user.actor, &members).await?;
     user.reauthenticate(&shared).await?;
-    let is_home_fixed =
-        earlier.is_some() || home_region.is_some() || tenant.is_some_and(|it| it.home.is_some());
-    let id = if is_home_fixed { id } else { group.reserve(&shared, id).await? };
+    let id =
+        if is_home_fixed || earlier.is_some() { id } else { group.reserve(&shared, id).await? };
     let follows_members = home_region.is_none();
     let command =
         UserCommand::CreateGroup { name: name.into(), members, settings, follows_members };

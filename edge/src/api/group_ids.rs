@@ -9,7 +9,8 @@
 use std::time::Duration;
 
 use conversation::inbox::NEW_GROUP_PREFIX;
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use tasks::clock::unix_ms;
 use topology::World;
 use wire::command::{Actor, Answer, Query, Refusal};
@@ -19,7 +20,7 @@ use super::reservations::OnceEntry;
 use crate::problem::{Refused, internal};
 use crate::shared::Shared;
 
-/// The timeout for the creator's stream, which allows for a takeover.
+/// How long a creation with a fixed home waits for the creator's stream. It allows for a takeover.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(4);
 /// After this time the next write drops a reservation. A later retry finds the group in the inbox.
 const RESERVATION_MS: u64 = 3_600_000;
@@ -55,24 +56,39 @@ impl NewGroup<'_> {
     }
 
     /// Returns the group that an earlier request with the same key has created.
-    pub(super) async fn earlier(&self, shared: &Shared) -> Result<Option<ConversationId>, Refused> {
+    pub(super) async fn earlier(
+        &self,
+        shared: &Shared,
+        is_home_fixed: bool,
+    ) -> Result<Option<ConversationId>, Refusal> {
         if self.key.is_none() {
             return Ok(None);
         }
+        let search = Box::pin(self.search(shared));
+        if !is_home_fixed {
+            return search.await;
+        }
+        // Every attempt derives the same ID, so the search only changes the status of the response.
+        match tokio::time::timeout(STREAM_TIMEOUT, search).await {
+            Ok(Err(refusal)) if refusal.code.is_retryable() => Ok(None),
+            Ok(result) => result,
+            Err(_) => Ok(None),
+        }
+    }
+
+    async fn search(&self, shared: &Shared) -> Result<Option<ConversationId>, Refusal> {
         let world = &shared.env.world;
-        let stream = super::people::user_stream_id(shared, self.creator, &self.creator.user)?;
+        let stream =
+            world.user_stream_id(&self.creator.tenant, &self.creator.user).ok_or_else(internal)?;
         let zone = world.zone(stream.shard.zone).ok_or_else(internal)?;
         let candidates = zone.regions.iter().filter_map(|home| self.id_in(world, *home)).collect();
         if self.creator.is_app() {
-            return Ok(Box::pin(find_existing(shared, self.creator, candidates)).await?);
+            return Box::pin(find_existing(shared, self.creator, candidates)).await;
         }
         let query = Query::InboxEntry { candidates };
-        let answer = shared.route.query(stream, Some(self.creator.clone()), query);
-        match if_available(answer).await? {
-            Some(Answer::InboxEntry { conversation, .. }) => Ok(conversation),
-            Some(_) => Err(internal().into()),
-            None => Ok(None),
-        }
+        let answer = shared.route.query(stream, Some(self.creator.clone()), query).await?;
+        let Answer::InboxEntry { conversation, .. } = answer else { return Err(internal()) };
+        Ok(conversation)
     }
 
     /// Reserves the home of `id` for this key. Returns the ID that the first attempt has chosen.
@@ -83,15 +99,13 @@ impl NewGroup<'_> {
     ) -> Result<ConversationId, Refused> {
         let Self { creator, kind, durability, is_encrypted, .. } = *self;
         let world = &shared.env.world;
-        let has_choice = world.zone(id.shard.zone).is_some_and(|zone| zone.regions.len() > 1);
-        let Some(key) = self.key.as_ref().filter(|_| has_choice) else {
+        let Some(key) = &self.key else {
             return Ok(id);
         };
         let scope = format!("{kind:?} {durability} {is_encrypted}");
         let hash = ConversationId::group_key(&creator.tenant, &creator.user, key.as_str(), &scope);
         let hash = format!("{:032x}", u128::from_be_bytes(hash));
-        let first = Box::pin(first_home(shared, creator, &hash, id.shard.home));
-        let home = if_available(first).await?.flatten();
+        let home = Box::pin(first_home(shared, creator, &hash, id.shard.home)).await?;
         Ok(home.and_then(|home| self.id_in(world, home)).unwrap_or(id))
     }
 }
@@ -102,22 +116,22 @@ async fn find_existing(
     app: &Actor,
     candidates: Vec<ConversationId>,
 ) -> Result<Option<ConversationId>, Refusal> {
-    let mut queries = Vec::new();
-    for id in &candidates {
-        queries.push(if_available(shared.route.query(
-            *id,
-            Some(app.clone()),
-            Query::Listing { is_admin: true },
-        )));
+    let mut queries = FuturesUnordered::new();
+    for id in candidates {
+        let query = Query::Listing { is_admin: true };
+        queries.push(
+            async move { shared.route.query(id, Some(app.clone()), query).await.map(|_| id) },
+        );
     }
-    for (id, answer) in candidates.into_iter().zip(join_all(queries).await) {
-        match answer {
-            Ok(Some(_)) => return Ok(Some(id)),
-            Err(refusal) if refusal.code != ErrorCode::NotFound => return Err(refusal),
-            Ok(None) | Err(_) => {}
+    let mut outcome = Ok(None);
+    while let Some(found) = queries.next().await {
+        match found {
+            Ok(id) => return Ok(Some(id)),
+            Err(refusal) if refusal.code == ErrorCode::NotFound => {}
+            Err(refusal) => outcome = Err(refusal),
         }
     }
-    Ok(None)
+    outcome
 }
 
 /// Writes `home` to an entry unless it exists, and returns the home that the entry then has.
@@ -140,15 +154,4 @@ async fn first_home(
     };
     let first = entry.get_or_insert(shared, home.0, Some(unix_ms() + RESERVATION_MS)).await?;
     Ok(first.map(RegionId))
-}
-
-/// Returns `None` if the creator's stream is unavailable. The group can be created without it.
-async fn if_available<T>(
-    request: impl Future<Output = Result<T, Refusal>>,
-) -> Result<Option<T>, Refusal> {
-    match tokio::time::timeout(STREAM_TIMEOUT, request).await {
-        Ok(Ok(response)) => Ok(Some(response)),
-        Ok(Err(refusal)) if !refusal.code.is_retryable() => Err(refusal),
-        Ok(Err(_)) | Err(_) => Ok(None),
-    }
 }

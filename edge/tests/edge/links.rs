@@ -231,13 +231,16 @@ async fn sessions_that_sync_before_their_inbox_is_listed_share_one_page() {
 }
 
 #[tokio::test]
-async fn a_group_is_created_while_its_creators_inbox_is_unavailable() {
-    let harness = Harness::start().await;
+async fn without_its_creators_inbox_a_group_is_created_only_if_its_home_is_fixed() {
+    let harness = Harness::with_three_regions().await;
     harness.owner.homes().refuse_inbox = true;
-    let body = json!({"name": "tea", "client_group_id": "first"}).to_string();
     let token = harness.token("ann");
-    let created = http(harness.edge.local_addr(), "POST", "/v1/groups", Some(&token), &body).await;
-    assert_eq!(created.status, 201);
+    for (home, status) in [(None, 503), (Some("here"), 201)] {
+        let body = json!({"name": "tea", "client_group_id": "first", "home_region": home});
+        let address = harness.edge.local_addr();
+        let response = http(address, "POST", "/v1/groups", Some(&token), &body.to_string()).await;
+        assert_eq!(response.status, status, "{response:?}");
+    }
 }
 
 #[tokio::test]
