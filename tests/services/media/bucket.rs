@@ -114,11 +114,13 @@ async fn a_damaged_object_gets_no_presigned_url_until_it_is_repaired() {
         let id = ann.upload(&content).await;
         let mut attempts = fs::read_dir(s3.bucket_dir("open").join("m/demo").join(&id)).unwrap();
         let path = attempts.next().unwrap().unwrap().path().join("full");
+        assert!(!ann.metadata(&id).await.body["url"].as_str().unwrap().starts_with(&ann.edge));
         let mut damaged = content.to_vec();
         damaged[size - 1] ^= 1;
+        // Decay does not change the version of an object.
+        let modified = fs::metadata(&path).unwrap().modified().unwrap();
         fs::write(&path, damaged).unwrap();
-        // The server reports whole seconds, which would not show a new version.
-        fs::File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        fs::File::open(&path).unwrap().set_modified(modified).unwrap();
         eventually("a presigned URL", || async {
             let url = ann.metadata(&id).await.body["url"].take();
             let response = fetch("GET", &url, &[], b"").await;

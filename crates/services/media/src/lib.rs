@@ -11,7 +11,6 @@
 mod access;
 mod allowance;
 mod api;
-mod bucket_checks;
 mod config;
 mod consumer;
 mod forget;

@@ -14,7 +14,6 @@ use wire::service::CallHead;
 use wire::{ErrorCode, RegionId, TenantId, UserId, ZoneId};
 
 use crate::allowance::Allowances;
-use crate::bucket_checks::BucketChecks;
 use crate::config::Config;
 use crate::id::MediaId;
 use crate::record::{Content, Record};
@@ -45,7 +44,6 @@ pub(crate) struct Shared {
     pub(crate) transfers: Pool<TenantId, u32>,
     /// The bytes of those transfers.
     pub(crate) bandwidth: Pacer<(TenantId, u32)>,
-    pub(crate) bucket_checks: BucketChecks,
     pub(crate) repair_requested: Notify,
 }
 
@@ -86,7 +84,6 @@ impl Shared {
             checks: queue::pool("media_checks", Pool::reserving(CHECKS)),
             transfers: queue::pool("media_transfers", Pool::evicting(TRANSFERS)),
             bandwidth: Pacer::new(Duration::ZERO),
-            bucket_checks: BucketChecks::default(),
             repair_requested: Notify::new(),
         })
     }

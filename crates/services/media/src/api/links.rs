@@ -20,6 +20,10 @@ use crate::record::{Record, State, WHOLE};
 use crate::shared::{File, not_found};
 use crate::ticket::{Action, Ticket, Variant, holder};
 
+/// A presigned download bypasses the service, so the object is verified for each URL. A larger one
+/// is downloaded through the edge, which verifies it on the way.
+const PRESIGNED_BYTES_MAX: u64 = 8 << 20;
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Parameters {
@@ -139,14 +143,16 @@ impl<'a> Links<'a> {
                 let content = record.content().ok_or_else(not_found)?;
                 let key = keys.object(&content.attempt, variant);
                 let checksums = content.checksums_of(variant).ok_or_else(not_found)?.clone();
-                let (tasks, storage) = (&shared.context.tasks, bucket.unchecked().clone());
-                let check = shared.bucket_checks.is_intact(
-                    tasks,
-                    regions[0],
-                    storage,
-                    key.clone(),
-                    checksums,
-                );
+                if checksums.bytes > PRESIGNED_BYTES_MAX {
+                    return Ok(None);
+                }
+                let storage = bucket.unchecked();
+                let check = async {
+                    let bytes = checksums.bytes;
+                    let verified = storage.verify(key.clone(), checksums);
+                    let (size, ()) = tokio::try_join!(storage.size(&key), verified)?;
+                    Ok::<_, Refusal>(size == bytes)
+                };
                 // A download through the edge is verified, and can use another replica.
                 if timeout(FAILOVER_TIMEOUT, Box::pin(check)).await != Ok(Ok(true)) {
                     return Ok(None);
