@@ -53,7 +53,6 @@ use http::StatusCode;
 use wire::ErrorCode;
 use wire::service::STORED_LISTS;
 
-use crate::app_audit::AuditsInBackground;
 use crate::extract::acting::NeedsDevice;
 use crate::problem::Refused;
 use crate::shared::Shared;
@@ -110,7 +109,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .route("/v1/mentions", get(threads::mentions))
         .route("/v1/conversations/{id}/changes", get(changes::changes))
         .route("/v1/groups/{id}/members", post(conversations::change_members))
-        .route("/v1/messages", post(messages::send).layer(Extension(AuditsInBackground)))
+        .route("/v1/messages", post(messages::send))
         .route("/v1/inbox", get(inbox::inbox))
         .route("/v1/unread", get(unread::unread))
         .route("/v1/conversations/{id}/settings", patch(people::configure))

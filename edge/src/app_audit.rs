@@ -18,7 +18,7 @@ use tasks::Backoff;
 use tasks::clock::unix_ms;
 use telemetry::queue;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 use wire::command::{Actor, Refusal};
 use wire::service::{
     AppAccess, AppAccesses, CallHead, READ_HEADER, REPORT_APP_ACCESSES, STORED_LISTS,
@@ -34,25 +34,19 @@ const REPORTED_MAX: NonZeroUsize = NonZeroUsize::new(262_144).expect("the value 
 /// Maximum number of a tenant's accesses that wait for a batch.
 const BACKLOG_MAX: usize = 65_536;
 const BATCH_MAX: usize = 256;
-const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum time for which a request waits for its report. It allows for a takeover.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Request extension: the route returns no stored data, and what it stores names the device `app:`.
-/// A request with `Hearth-User` therefore does not wait for its report.
-#[derive(Clone, Copy)]
-pub(crate) struct AuditsInBackground;
-
 /// The report of an access, which may not be durable yet.
 #[derive(Debug)]
-pub(crate) struct Report {
+struct Report {
     number: u64,
     written: watch::Receiver<u64>,
 }
 
 impl Report {
     /// Waits until the audit log has the report.
-    pub(crate) async fn durable(mut self) -> Result<(), Refusal> {
+    async fn durable(mut self) -> Result<(), Refusal> {
         let written = self.written.wait_for(|written| *written >= self.number);
         if Box::pin(timeout(WRITE_TIMEOUT, written)).await.is_ok_and(|it| it.is_ok()) {
             return Ok(());
@@ -107,13 +101,14 @@ impl AppAudit {
         self.queue_read(&reader.tenant, id)?.durable().await
     }
 
-    pub(crate) fn record_act(
+    /// Durably records that the backend acts as a user.
+    pub(crate) async fn record_act(
         self: &Arc<Self>,
         tenant: &TenantId,
         user: &UserId,
-    ) -> Result<Report, Refusal> {
+    ) -> Result<(), Refusal> {
         let access = || AppAccess::Act(Subject::of(tenant, user));
-        self.record(tenant, self.hasher.hash_one(("act", user)), access)
+        self.record(tenant, self.hasher.hash_one(("act", user)), access)?.durable().await
     }
 
     /// Durably records and removes each [`READ_HEADER`] of a service's reply.
@@ -129,17 +124,6 @@ impl AppAudit {
         match reports.into_iter().max_by_key(|report| report.number) {
             Some(last) => last.durable().await,
             None => Ok(()),
-        }
-    }
-
-    /// Waits until the audit log has every recorded access.
-    pub(crate) async fn flush(&self, timeout: Duration) {
-        let deadline = Instant::now() + timeout;
-        while self.tenants.lock().values().any(|it| it.has_sender) {
-            if Instant::now() >= deadline {
-                return tracing::warn!("the latest accesses of app: are not in the audit log");
-            }
-            sleep(FLUSH_POLL_INTERVAL).await;
         }
     }
 

@@ -230,10 +230,7 @@ impl Edge {
     /// first to let pending requests complete.
     pub async fn stop(&self, deadline: Duration) {
         let started = tokio::time::Instant::now();
-        tokio::join!(
-            self.shared.admission.residency.flush(deadline / 2),
-            self.shared.app_audit.flush(deadline / 2)
-        );
+        self.shared.admission.residency.flush(deadline / 2).await;
         drain::close_all(&self.shared);
         self.shared.env.tasks.begin_stop();
         self.shared.env.tasks.stop(deadline.saturating_sub(started.elapsed())).await;

@@ -16,7 +16,6 @@ use crate::admission::addresses::LimitExceeded;
 use crate::admission::connections::Connection;
 use crate::admission::pacing::{Paced, RequestWeight};
 use crate::admission::{Endpoint, too_many_unauthenticated};
-use crate::app_audit::AuditsInBackground;
 use crate::auth::actor_of;
 use crate::problem::Refused;
 use crate::shared::Shared;
@@ -97,10 +96,7 @@ pub(crate) async fn authenticate_token(
     let mut claims = acting::resolve(claims, headers, extensions)?;
     let access = check_access(shared, &mut claims, extensions).await?;
     if claims.app.is_some() {
-        let report = shared.app_audit.record_act(&claims.tenant, &claims.user)?;
-        if extensions.get::<AuditsInBackground>().is_none() {
-            report.durable().await?;
-        }
+        shared.app_audit.record_act(&claims.tenant, &claims.user).await?;
     } else if access == Access::Full {
         shared.auth.report_roles(&claims);
         shared.sign_ins.observe(&claims).await;

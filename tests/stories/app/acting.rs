@@ -86,17 +86,21 @@ pub(super) async fn acting_is_independent_of_the_users_tokens(mesh: &Mesh) {
 }
 
 #[tokio::test]
-async fn the_audit_entries_of_served_reads_survive_a_crash() {
+async fn the_audit_entries_of_served_requests_survive_a_crash() {
     let mut mesh = start("one-region", "");
     let app = app(&mesh);
-    let (group, as_ann) = (app.group(&["ann"]).await, app.acting_as("ann"));
+    let (group, as_ann) = (app.group(&["ann", "bob"]).await, app.acting_as("ann"));
     tokio::join!(app.history(&group, 0), as_ann.history(&group, 0));
+    assert_eq!(app.acting_as("bob").try_send(&group).await, "ok");
     mesh.kill_9();
     mesh.start();
     let officer = User::with_roles(&mesh, "demo", "officer", &["compliance", "moderator"]);
-    eventually("both entries", || async {
+    eventually("all entries", || async {
         let log = officer.get("/v1/audit").await.to_string();
-        (log.contains("app.read") && log.contains("app.act")).then_some(())
+        let has_act = |user: &str| {
+            log.contains(&Subject::of(&"demo".parse().unwrap(), &user.parse().unwrap()).to_string())
+        };
+        (log.contains("app.read") && has_act("ann") && has_act("bob")).then_some(())
     })
     .await;
     assert_eq!(officer.get("/v1/moderation/audit").await["entries"], json!([]));
