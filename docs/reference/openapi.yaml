@@ -3672,7 +3672,6 @@ components:
         client_msg_id: {"type": "string", "description": "The caller's idempotency key for the edit.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
         mentions: {"type": ["array", "null"], "description": "The new list of mentioned users. If omitted, the list is unchanged.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged."}
-        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
       examples:
         - {"body": "Ship passed the cape at dawn.", "client_msg_id": "b-4"}
     EditedPayload:
@@ -3689,7 +3688,6 @@ components:
         mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "format": "int64", "minimum": 1}
-        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         sender: {"type": "string", "description": "The user who edited the message."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
         thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "format": "int64", "minimum": 1}
@@ -3844,7 +3842,6 @@ components:
         removed: {"type": "array", "description": "In `conversation.updated`. Removed members.", "items": {"type": "string"}}
         removed_by: {"type": "string", "description": "In `reaction`. The admin or owner who removed the reaction. Absent if users change their own."}
         reply_to: {"type": "integer", "description": "In `message.edited`, `message.new`. The `seq` of the message that this one replies to.", "format": "int64"}
-        require_current_epoch: {"type": "boolean", "description": "In `message.edited`, `message.new`. In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         restore: {"$ref": "#/components/schemas/Restore", "description": "In `hello`. The last restore of the tenant's zone. Absent if the edge has not reached the zone yet."}
         resume: {"type": "string", "description": "In `hello`. A single-use ticket for `resume`, valid for 24 hours at any edge."}
         retry_after_ms: {"type": "integer", "description": "In `error`. Suggested delay before retrying, in milliseconds.", "format": "int64"}
@@ -4391,7 +4388,7 @@ components:
       additionalProperties: true
       properties:
         joined_seqs: {"type": "object", "description": "The user's `joined_seq` in each conversation in which it is greater than 1.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
-        left: {"type": "object", "description": "The `ver` of the removal in each unencrypted conversation that the user has left in the last 30 days, up to 1,000. Present if the client connected with `resume=1`, unless `partial` is set.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
+        left: {"type": "object", "description": "The `ver` of the removal in each unencrypted conversation that the user has left in the last 30 days, up to 1,000. Present on a WebSocket, unless `partial` is set.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
         partial: {"type": "boolean", "description": "Whether conversations may be missing, because the user's home has not responded yet."}
         pending: {"type": "array", "description": "The conversations whose latest `seq` is not known, because their home has not responded yet.", "items": {"$ref": "#/components/schemas/ConversationId"}}
         vers: {"type": "object", "description": "The latest `ver` of each conversation that is not pending. It reveals missed edits, deletions and reactions, which do not change the latest `seq`.", "additionalProperties": {"type": "integer", "format": "int64", "minimum": 0}}
@@ -4537,7 +4534,6 @@ components:
         reactions: {"type": "array", "description": "The reactions to the message. Only in history pages.", "items": {"$ref": "#/components/schemas/ReactionEntry"}}
         recovered: {"type": "boolean", "description": "True if the message was appended again, with a new `seq`, after a lost region returned."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "format": "int64", "minimum": 1}
-        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         sender: {"type": "string", "description": "The user who sent the message."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
         thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "format": "int64", "minimum": 1}
@@ -4827,7 +4823,6 @@ components:
         mentions: {"type": "array", "description": "Ids of the mentioned users. The reserved id `all:` mentions every member.", "items": {"type": "string", "example": "alice", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
         meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
         reply_to: {"type": ["integer", "null"], "description": "The `seq` of the message that this one replies to.", "format": "int64", "maximum": 9223372036854775807, "minimum": 1}
-        require_current_epoch: {"type": "boolean", "description": "In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending."}
         thread: {"type": ["integer", "null"], "description": "The `seq` of the thread's root message.", "format": "int64", "maximum": 9223372036854775807, "minimum": 1}
       examples:
         - {"body": "The lamp is lit.", "client_msg_id": "a-1", "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "mentions": ["bob"], "meta": {"mood": "calm"}}

@@ -3263,8 +3263,6 @@ export interface components {
             recovered?: boolean;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number;
-            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
-            require_current_epoch?: boolean;
             /** @description The user who sent the message. */
             sender: string;
             /** @description The `seq` of the message. */
@@ -3815,8 +3813,6 @@ export interface components {
             meta?: unknown;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number;
-            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
-            require_current_epoch?: boolean;
             /** @description The user who edited the message. */
             sender: string;
             /** @description The `seq` of the message. */
@@ -4583,7 +4579,7 @@ export interface components {
             joined_seqs: {
                 [key: string]: number;
             };
-            /** @description The `ver` of the removal in each unencrypted conversation that the user has left in the last 30 days, up to 1,000. Present if the client connected with `resume=1`, unless `partial` is set. */
+            /** @description The `ver` of the removal in each unencrypted conversation that the user has left in the last 30 days, up to 1,000. Present on a WebSocket, unless `partial` is set. */
             left?: {
                 [key: string]: number;
             };
@@ -4835,8 +4831,6 @@ export interface components {
             mentions?: string[] | null;
             /** @description The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged. */
             meta?: unknown;
-            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
-            require_current_epoch?: boolean;
         };
         /**
          * @description Response to `GET /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`.
@@ -4885,8 +4879,6 @@ export interface components {
             meta?: unknown;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number | null;
-            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
-            require_current_epoch?: boolean;
             /** @description The `seq` of the thread's root message. */
             thread?: number | null;
         };
@@ -7262,8 +7254,6 @@ export interface components {
             meta?: unknown;
             /** @description The `seq` of the message that this one replies to. */
             reply_to?: number;
-            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
-            require_current_epoch?: boolean;
             /** @description The `seq` of the thread's root message. */
             thread?: number;
         };
@@ -7283,8 +7273,6 @@ export interface components {
             mentions?: string[];
             /** @description The new `meta`: arbitrary JSON of up to 4096 bytes, or `null` to remove it. If omitted, it is unchanged. */
             meta?: unknown;
-            /** @description In a request with `ciphertext`, rejects the message unless it is encrypted for the current MLS epoch and no removal is pending. */
-            require_current_epoch?: boolean;
             /** @description The `seq` of the message. */
             seq: number;
         };
@@ -7771,10 +7759,7 @@ export interface operations {
     };
     openStream: {
         parameters: {
-            query?: {
-                /** @description 1 announces that the first frame will be `resume` or `sync`. The edge holds back live events until it has responded to that frame. */
-                resume?: number;
-            };
+            query?: never;
             header?: {
                 /** @example hearth.v1, hearth.token.eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl */
                 "Sec-WebSocket-Protocol"?: string;
