@@ -12,13 +12,11 @@ groups:
   # 99.99 % of valid sends are acknowledged.
   - name: hearth-send-slo
     rules:
-      # From here on, `region` is the home of the conversation. Edges of version 0.2.0 do not report
-      # that, so their own region is used.
+      # From here on, `region` is the home of the conversation.
       - record: hearth:sends_by_outcome:rate5m
         expr: |
           sum by (region, outcome) (
             label_replace(rate(hearth_home_sends_total[5m]), "region", "$1", "home", "(.+)")
-            or (rate(hearth_sends_total[5m]) unless on (job, instance) rate(hearth_home_sends_total[5m]))
           )
       - record: hearth:sends:rate5m
         expr: sum by (region) (hearth:sends_by_outcome:rate5m{outcome=~"acked|duplicate|unavailable|overloaded|internal"})

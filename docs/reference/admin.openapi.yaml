@@ -76,7 +76,6 @@ paths:
                       properties:
                         node: { type: string }
                         draining: { type: boolean }
-                        features: { type: string, description: "The peer's features, such as `moves`. Present if there is a direct link." }
                         rtt_ms: { type: number, description: The round-trip time. Present if there is a direct link. }
                         loss: { type: number, description: "The fraction of this node's recent datagrams that the link lost, before their repair." }
                         window_bytes: { type: integer, format: int64, description: The congestion window of the link. }

@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::directory::Catalog;
 use wire::limits::AUTO_JOIN_GROUPS;
-use wire::{ConversationId, Era, ErrorCode, TenantId, UserId};
+use wire::{ConversationId, Era, TenantId, UserId};
 
 use crate::auth::actor_of;
 use crate::delivery::dispatcher::Dispatcher;
@@ -140,7 +140,7 @@ impl SignIns {
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
         while let Err(refusal) = self.attempt(actor, name, settling).await {
             tracing::debug!(tenant = %actor.tenant, code = %refusal.code, "failed to record a sign-in");
-            if !is_transient(&refusal) {
+            if !refusal.code.is_retryable() {
                 break;
             }
             backoff.pause().await;
@@ -171,14 +171,9 @@ impl SignIns {
     }
 }
 
-/// During a rolling upgrade, an owner may not support the commands yet.
-fn is_transient(refusal: &Refusal) -> bool {
-    refusal.code.is_retryable() || refusal.code == ErrorCode::UnknownType
-}
-
 /// Ignores a final rejection, such as a ban or a full group, which must not stop the other steps.
 fn unless_final(answer: Result<Answer, Refusal>) -> Result<(), Refusal> {
-    answer.err().filter(is_transient).map_or(Ok(()), Err)
+    answer.err().filter(|refusal| refusal.code.is_retryable()).map_or(Ok(()), Err)
 }
 
 /// Updates the user's name and inbox, and returns whether the sign-in must still be recorded.

@@ -14,7 +14,6 @@ use hearth_stories::{HANG_TIMEOUT, app, eventually, eventually_within};
 use serde_json::{Value, json};
 use test_cluster::Network;
 use wire::Durability;
-use wire::version::Feature;
 
 use crate::losses::Survivors;
 
@@ -535,17 +534,10 @@ async fn killing_and_restarting_all_processes_at_once_loses_no_messages() {
     load.finish().await.assert_clean();
 }
 
-/// The nodes start with all features withheld, to simulate an old version. Each restart upgrades
-/// one node.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cassandra"]
-async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
+async fn a_rolling_restart_of_all_nodes_loses_no_messages() {
     let Some(deployment) = Deployment::healthy().await else { return };
-    for node in &deployment.nodes {
-        node.kill();
-        node.withhold(&Feature::ALL);
-    }
-    deployment.repair().await;
     let load = Load::start(&deployment, Pace::default()).await;
     let core = deployment.owner(&load.groups[0].shard()).await;
     let conversation = load.groups[0].conversation.to_string();
@@ -553,13 +545,10 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
     let mut longest = Duration::ZERO;
     let marks: Vec<_> = deployment.nodes.iter().map(Node::log_mark).collect();
     for node in &deployment.nodes {
-        until_advertised(&deployment, node, false).await;
         let since = Instant::now();
         node.stop();
-        node.withhold(&[]);
         node.start();
         deployment.until_healthy().await;
-        until_advertised(&deployment, node, true).await;
         until_all_acked(&load, Instant::now()).await;
         let pause = load
             .groups
@@ -567,7 +556,7 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
             .map(|room| load.longest_stall(room.home, since))
             .max()
             .unwrap_or_default();
-        println!("{} was upgraded: the longest pause of a writer was {pause:.2?}", node.name);
+        println!("{} was restarted: the longest pause of a writer was {pause:.2?}", node.name);
         longest = longest.max(pause);
     }
     for line in deployment.nodes.iter().zip(marks).flat_map(|(node, mark)| node.logged_since(mark))
@@ -578,26 +567,15 @@ async fn a_rolling_upgrade_of_all_nodes_loses_no_messages() {
     }
     let mut lines = deployment.nodes.iter().flat_map(|node| node.logged_since(0));
     assert!(lines.any(|line| line["level"] == "WARN" && line.to_string().contains("dev_tokens")));
-    println!("all nodes were upgraded: the longest pause of a writer was {longest:.2?}");
+    println!("all nodes were restarted: the longest pause of a writer was {longest:.2?}");
     let (response, is_done) =
         deployment.admin_command(core, &["conversation", "move", &conversation, "--to", to]).await;
     assert!(
         is_done && response["region"] == to,
-        "the move must succeed after the upgrade: {response}"
+        "the move must succeed after the restarts: {response}"
     );
     until_all_acked(&load, Instant::now()).await;
     load.finish().await.assert_clean();
-}
-
-/// Waits until a peer reports whether `node` has the test feature, and the report is `expected`.
-async fn until_advertised(deployment: &Deployment, node: &Node, expected: bool) {
-    let peer = deployment.nodes_with(NodeRole::Core).find(|it| it.name != node.name).unwrap();
-    eventually("a peer to report the node's features", || async {
-        let status = peer.status().await.ok()?;
-        let link = status["peers_up"].as_array()?.iter().find(|it| it["node"] == node.name)?;
-        (link["features"].as_str()?.contains(Feature::Test.name()) == expected).then_some(())
-    })
-    .await;
 }
 
 /// A short version of `cargo run -p hearth-stories --bin soak`.

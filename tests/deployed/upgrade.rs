@@ -1,4 +1,4 @@
-//! Upgrades from the last release to this build, and rollbacks.
+//! Upgrades from the last release to this build.
 
 use std::fs;
 use std::path::Path;
@@ -8,12 +8,10 @@ use std::time::Instant;
 use hearth_stories::deployment::{Deployment, Node, NodeRole, REGIONS};
 use hearth_stories::doctor::failed_checks;
 use hearth_stories::load::{Load, Pace};
-use hearth_stories::mesh::{Mesh, hearth, released_hearth};
+use hearth_stories::mesh::{Mesh, assert_fails, hearth, released_hearth};
 use hearth_stories::user::User;
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
-use wire::ConversationId;
-use wire::version::Feature;
 
 /// A single-region group in which each version writes, edits and searches.
 struct Diary {
@@ -55,7 +53,7 @@ impl Diary {
     }
 }
 
-/// Direct conversations, each opened by another mix of versions.
+/// Direct conversations, opened before and after the upgrade.
 #[derive(Default)]
 struct Pairs(Vec<String>);
 
@@ -93,19 +91,21 @@ impl Pairs {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
-async fn the_release_and_this_build_open_each_others_data_directory() {
+async fn the_data_directory_of_the_release_opens_and_the_release_then_rejects_it() {
     let release = released_hearth();
-    let mut mesh = Mesh::up_with_program(&release);
-    let mut diary = Diary::create(&mesh.edge(REGIONS[0]), mesh.token("ann")).await;
-    diary.write(&mesh.edge(REGIONS[0])).await;
     for stop in [Mesh::kill_9, Mesh::stop] {
-        for program in [hearth(), &release] {
-            stop(&mut mesh);
-            mesh.start_program(program);
-            for region in REGIONS {
-                diary.write(&mesh.edge(region)).await;
-            }
+        let mut mesh = Mesh::up_with_program(&release);
+        let mut diary = Diary::create(&mesh.edge(REGIONS[0]), mesh.token("ann")).await;
+        diary.write(&mesh.edge(REGIONS[0])).await;
+        stop(&mut mesh);
+        mesh.start_program(hearth());
+        for region in REGIONS {
+            diary.write(&mesh.edge(region)).await;
         }
+        stop(&mut mesh);
+        let mut up = Command::new(&release);
+        up.arg("up").arg("--data").arg(mesh.dir());
+        assert_fails(up, "Nothing was changed").await;
     }
 }
 
@@ -117,25 +117,23 @@ async fn a_direct_conversation_of_the_release_keeps_its_id_and_its_blocks() {
     let user = |mesh: &Mesh, n: usize, name: &str| User::new(mesh, REGIONS[n], "demo", name);
     let id = user(&mesh, 0, "ann").direct("bob").await;
     assert_eq!(user(&mesh, 0, "ann").status("PUT", "/v1/blocks/cid", Value::Null).await, 204);
-    for program in [hearth(), &release] {
-        mesh.stop();
-        mesh.start_program(program);
-        for n in 0..REGIONS.len() {
-            let [ann, bob, cid] = ["ann", "bob", "cid"].map(|name| user(&mesh, n, name));
-            assert_eq!(bob.direct("ann").await, id);
-            bob.send(&id, "hello").await;
-            assert_eq!(ann.status("PUT", "/v1/blocks/bob", Value::Null).await, 204);
-            assert_eq!(bob.try_send(&id).await, "blocked");
-            ann.delete("/v1/blocks/bob").await;
-            let open = json!({"kind": "direct", "user_id": "ann"});
-            assert_eq!(cid.code("POST", "/v1/conversations", open).await, "blocked");
-        }
+    mesh.stop();
+    mesh.start_program(hearth());
+    for n in 0..REGIONS.len() {
+        let [ann, bob, cid] = ["ann", "bob", "cid"].map(|name| user(&mesh, n, name));
+        assert_eq!(bob.direct("ann").await, id);
+        bob.send(&id, "hello").await;
+        assert_eq!(ann.status("PUT", "/v1/blocks/bob", Value::Null).await, 204);
+        assert_eq!(bob.try_send(&id).await, "blocked");
+        ann.delete("/v1/blocks/bob").await;
+        let open = json!({"kind": "direct", "user_id": "ann"});
+        assert_eq!(cid.code("POST", "/v1/conversations", open).await, "blocked");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
-async fn a_rolling_upgrade_and_its_rollbacks_half_way_and_at_the_end_lose_nothing() {
+async fn the_releases_refuse_each_other_and_a_restart_of_all_nodes_loses_nothing() {
     let release = released_hearth();
     let Some(deployment) = tokio::task::spawn_blocking(Deployment::start).await.unwrap() else {
         return;
@@ -146,49 +144,51 @@ async fn a_rolling_upgrade_and_its_rollbacks_half_way_and_at_the_end_lose_nothin
     let load = Load::start(&deployment, Pace::default()).await;
     let token = deployment.token("demo", "ann", &[]);
     let mut diary = Diary::create(&deployment.edges_from(1)[0], token).await;
+    let mut pairs = Pairs::default();
+    for edge in deployment.edges_from(1) {
+        diary.write(&edge).await;
+        pairs.add(&deployment).await;
+    }
+    let world = status(&deployment.nodes[0]).await["world"].take();
+    Box::pin(assert_no_link(&deployment)).await;
 
-    let expected = if has_pending_migration(&deployment) { "store" } else { "" };
-    assert_eq!(doctor(&deployment, &deployment.nodes[0]), expected);
+    deployment.nodes.iter().for_each(Node::stop);
+    assert!(has_pending_migration(&deployment));
     apply_in_all_regions(&deployment);
     assert!(!has_pending_migration(&deployment));
-    let (all, mut pairs) = (&deployment.nodes[..], Pairs::default());
-    // This ends within a region, whose cores then have different versions.
-    let half = &all[..all.len() / 2];
-    for (name, nodes, program, withheld) in [
-        ("half an upgrade", half, hearth(), &[][..]),
-        ("the rollback half way", half, &release, &[]),
-        ("a full upgrade", all, hearth(), &[Feature::DirectHomes]),
-        ("the full rollback", all, &release, &[]),
-        ("the final upgrade", all, hearth(), &[]),
-    ] {
-        let started = Instant::now();
-        for node in nodes {
-            node.withhold(withheld);
-            replace(&deployment, node, program).await;
-            pairs.add(&deployment).await;
-            let replaced = Instant::now();
-            for (group, edge) in load.groups.iter().zip(deployment.edges_from(1)) {
-                load.until_acked(group.home, replaced).await;
-                diary.write(&edge).await;
-            }
-        }
-        pairs.assert_found(&deployment).await;
-        let pause = load.groups.iter().map(|it| load.longest_stall(it.home, started)).max();
-        println!("{name}: the longest pause of a writer was {:.2?}", pause.unwrap());
-        for node in deployment.nodes_of(1) {
-            assert_eq!(doctor(&deployment, node), "");
-        }
-    }
-    // The new feature is in use: a conversation's home is now where it was opened.
-    for _ in REGIONS {
-        let pair = pairs.0.len();
+    let is_accepted = schema(&deployment, &release, 1, "check").wait().unwrap().success();
+    assert!(!is_accepted, "the release must reject the keyspaces");
+    deployment.nodes.iter().for_each(|node| node.start_program(hearth()));
+    deployment.until_healthy().await;
+    let started = Instant::now();
+    assert_eq!(status(&deployment.nodes[0]).await["world"], world, "the digest must not change");
+    for (group, edge) in load.groups.iter().zip(deployment.edges_from(1)) {
+        load.until_acked(group.home, started).await;
+        diary.write(&edge).await;
         pairs.add(&deployment).await;
-        let id: ConversationId = pairs.0[pair].parse().unwrap();
-        assert_eq!(usize::from(id.shard.home.0), pair % REGIONS.len() + 1);
     }
-    let outcome = load.finish().await;
-    outcome.assert_clean();
-    assert!(outcome.client_errors.is_empty(), "{:?}", outcome.client_errors);
+    pairs.assert_found(&deployment).await;
+    for node in deployment.nodes_of(1) {
+        assert_eq!(doctor(&deployment, node), "");
+    }
+    load.finish().await.assert_clean();
+}
+
+/// Upgrades only one edge, and checks that both sides log why they do not link.
+async fn assert_no_link(deployment: &Deployment) {
+    let edge = deployment.nodes_with(NodeRole::Edge).next().unwrap();
+    let core = deployment.nodes_with(NodeRole::Core).next().unwrap();
+    edge.stop();
+    let marks = [edge, core].map(Node::log_mark);
+    edge.start_program(hearth());
+    for (node, mark) in [edge, core].into_iter().zip(marks) {
+        eventually("the reason in the log", || async {
+            let lines = json!(node.logged_since(mark)).to_string();
+            ["same release", "same version"].iter().any(|it| lines.contains(it)).then_some(())
+        })
+        .await;
+    }
+    assert_eq!(status(edge).await["peers_up"], json!([]));
 }
 
 /// Sets up new keyspaces and starts all nodes with `program`. One core per region runs services.
@@ -205,19 +205,8 @@ async fn deploy(deployment: &Deployment, program: &Path) {
     deployment.until_healthy().await;
 }
 
-async fn replace(deployment: &Deployment, node: &Node, program: &Path) {
-    let status =
-        async || -> Value { eventually("a status", || async { node.status().await.ok() }).await };
-    let before = status().await;
-    node.stop();
-    node.start_program(program);
-    deployment.until_healthy().await;
-    let after = status().await;
-    let version = Command::new(program).arg("--version").output().unwrap().stdout;
-    let version = String::from_utf8(version).unwrap();
-    assert_eq!(after["version"].as_str(), version.split_whitespace().nth(1));
-    assert_eq!(before["world"], after["world"], "both versions must compute the same digest");
-    println!("{} runs {}", node.name, after["version"]);
+async fn status(node: &Node) -> Value {
+    eventually("a status", || async { node.status().await.ok() }).await
 }
 
 async fn create_schema_concurrently_after_a_crash(deployment: &Deployment) {

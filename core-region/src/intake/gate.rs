@@ -13,7 +13,6 @@ use wire::command::{
     Actor, Command, MeshCommand, MlsCommand, Query, Refusal, ScrubTarget, UserCommand,
 };
 use wire::stream::ToOwner;
-use wire::version::Features;
 use wire::{ConversationId, ConversationKind, Durability, ErrorCode, NodeId, NodeRole, ShardId};
 
 /// Returns whether the peer may open a stream to the shard. Its region must be in the zone or, for
@@ -71,20 +70,6 @@ pub(crate) fn check_feed(world: &World, shard: &ShardId, frame: &ToOwner) -> Res
             Err(refuse(ErrorCode::Forbidden, "a feed stream only supports watching future changes"))
         }
         ToOwner::Unwatch { .. } | ToOwner::Unsupported { .. } | ToOwner::Unknown(_) => Ok(()),
-    }
-}
-
-/// Checks that this node supports the feature that the frame requires.
-///
-/// # Errors
-/// Returns the error to send to the peer, with the same code as for an unknown frame kind.
-pub(crate) fn check_feature(features: &Features, frame: &ToOwner) -> Result<(), Refusal> {
-    match features.missing(frame.needs()) {
-        None => Ok(()),
-        Some(feature) => {
-            let message = format!("this node does not support the feature \"{feature}\"");
-            Err(Refusal::new(ErrorCode::UnknownType, message))
-        }
     }
 }
 

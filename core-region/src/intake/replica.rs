@@ -68,10 +68,9 @@ pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {
                 let outcome = timeout(READ_TIMEOUT, read).await;
                 stream::reply(rid, outcome.unwrap_or_else(|_| Err(timed_out())))
             }
-            Ok(ToReplica::Subscribe { origins }) if peer.role == NodeRole::Core => {
+            Ok(ToReplica::Subscribe { origins: Some(origins) }) if peer.role == NodeRole::Core => {
                 let Intake { world, mesh, heads, .. } = &*intake;
-                let origins = origins.unwrap_or_else(|| world.all_shards()).into_iter();
-                let origins = origins.filter(|shard| world.has_shard(shard)).collect();
+                let origins = origins.into_iter().filter(|shard| world.has_shard(shard)).collect();
                 let may_see = |shard: &ShardId| gate::may_open(world, shard, &peer);
                 let serving = heads.announcer.serve(sender, receiver, mesh, origins, may_see);
                 stopping.run_until_cancelled(serving).await;
@@ -151,6 +150,5 @@ fn check(
     }
     let (actor, request) = (Some(reader.clone()), query.clone());
     let request = ToOwner::Query { rid: 0, actor, conversation, query: request };
-    gate::check_feature(intake.mesh.features(), &request)?;
     gate::check(&intake.world, &shard, peer, &request)
 }

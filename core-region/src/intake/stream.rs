@@ -12,7 +12,6 @@ use wire::codec::CodecError;
 use wire::command::Refusal;
 use wire::limits::MESH_FRAME_BYTES;
 use wire::stream::{FromOwner, StreamEnd, ToOwner, feed_frame};
-use wire::version::{Feature, Features};
 use wire::{ErrorCode, NodeId, NodeRole, ShardId};
 
 use super::{Intake, gate};
@@ -186,15 +185,10 @@ fn decode_and_authorize(
     bytes: Bytes,
 ) -> Result<Option<OwnerRequest>, CodecError> {
     let frame = ToOwner::from_bytes(&bytes)?;
-    // Any core may own this shard next, and any edge may open the same conversation.
-    let is_withheld = frame.needs() == Some(Feature::DirectHomes)
-        && intake.mesh.node_without(Feature::DirectHomes).is_some();
-    let none = Features::default();
-    let features = if is_withheld { &none } else { intake.mesh.features() };
-    let verdict = gate::check_feature(features, &frame).and_then(|()| match stream_kind {
+    let verdict = match stream_kind {
         StreamKind::All(shard) => gate::check(&intake.world, shard, outbox.peer(), &frame),
         StreamKind::FeedBatch { shard, .. } => gate::check_feed(&intake.world, shard, &frame),
-    });
+    };
     Ok(match frame {
         ToOwner::Command { rid, actor, conversation, command, trace } => {
             accept_or_reject(outbox, rid, "command", verdict).then_some(OwnerRequest::Command {

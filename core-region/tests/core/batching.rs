@@ -88,7 +88,8 @@ async fn a_replica_read_never_misses_a_message_whose_announcement_is_held() {
         edge.create(&ann, id, &[]).await;
     }
     let mut announcements = subscriber.open(&node("r1/core/1"), Purpose::Replica).await.unwrap();
-    announcements.send(ToReplica::Subscribe { origins: None }.to_bytes()).await.unwrap();
+    let origins = Some(harness.world.all_shards());
+    announcements.send(ToReplica::Subscribe { origins }.to_bytes()).await.unwrap();
     let (mut stream, mut sent) = (edge.open(shard).await, 0);
     for (count, id) in (150..).zip(quiet) {
         sent = send_many(&mut stream, busy, sent, count).await;

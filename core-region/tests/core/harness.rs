@@ -19,7 +19,6 @@ use store::simulated::{FaultProfile, Simulated, SimulatedOptions};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::time::Instant;
 use topology::World;
-use wire::version::Features;
 use wire::{NodeId, RegionId, ShardId};
 
 use super::edge::Edge;
@@ -136,8 +135,6 @@ pub(crate) struct Harness {
     peers: Vec<(NodeId, SocketAddr)>,
     /// The consumers for cores that are started from now on.
     pub(crate) consumers: Consumers,
-    /// The features of mesh nodes that are started from now on.
-    pub(crate) features: Features,
     conditions: Conditions,
 }
 
@@ -187,7 +184,7 @@ impl Harness {
     }
 
     fn with_stores(world: Arc<World>, stores: Stores) -> Self {
-        let (ca, features) = (MeshCa::create().unwrap(), Features::all());
+        let ca = MeshCa::create().unwrap();
         Self {
             world,
             ca,
@@ -195,7 +192,6 @@ impl Harness {
             cores: BTreeMap::new(),
             peers: Vec::new(),
             consumers: consumers(),
-            features,
             conditions: Conditions::new(7),
         }
     }
@@ -273,14 +269,6 @@ impl Harness {
         core
     }
 
-    /// Starts an edge with these features.
-    pub(crate) fn edge_with(&mut self, node: &NodeId, features: Features) -> Edge {
-        let saved = std::mem::replace(&mut self.features, features);
-        let edge = self.edge(node);
-        self.features = saved;
-        edge
-    }
-
     /// Starts a core that has no peers.
     pub(crate) fn add_alone(&mut self, node: &NodeId) -> Core {
         let mesh = self.join(node, false);
@@ -306,7 +294,6 @@ impl Harness {
             _ => Arc::new(OsNet),
         };
         let mut options = MeshOptions::new(node.clone(), identity, bind, net);
-        options.features = self.features.clone();
         if with_peers {
             options.peers = self.peers.clone();
         }

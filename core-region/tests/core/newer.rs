@@ -3,7 +3,6 @@
 //! fields and kinds.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use boxed_async::boxed_async;
 use bytes::Bytes;
@@ -15,7 +14,6 @@ use wire::codec::{self, Numbered as _, Reader, SKIPPABLE, Unknown};
 use wire::command::{Command, Query, UserCommand};
 use wire::receipt::Receipt;
 use wire::stream::{FromOwner, Purpose, ToOwner};
-use wire::version::{Feature, Features, TEST_QUERY_KIND};
 use wire::{ConversationId, Epoch, ErrorCode, Position, RegionId, ShardId, Slot};
 
 use super::edge::{ack, actor, send, user, vers};
@@ -39,51 +37,15 @@ fn unknown() -> Unknown {
     Unknown::new(NEW_KIND, b"who knows".to_vec())
 }
 
-fn newer_features() -> Features {
-    let mut bytes = Vec::new();
-    codec::write(&vec![Feature::Test.number(), 999], &mut bytes);
-    Reader::new(&bytes).fields().unwrap()
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_without_a_feature_is_served_and_reported_until_it_leaves() {
-    let mut harness = Harness::start(ONE).await;
-    let older = node("r1/edge/1");
-    let edge = harness.edge_with(&older, Features::all_except(&[Feature::Test]));
-    let ann = actor("demo", "ann");
-    let id = edge.group_in(harness.shard(1, 0));
-    edge.create(&ann, id, &[]).await;
-    assert_eq!(edge.send(&ann, id, "m-1", "x").await.seq, 1);
-    let core = harness.owner(&id.shard).await;
-    let mesh = harness.cores[&core].mesh.clone();
-    assert!(mesh.lacks_feature(&older, Feature::Test));
-    assert!(!edge.mesh.lacks_feature(&core, Feature::Test));
-    assert_eq!(mesh.node_without(Feature::Test), Some(older));
-
-    let (sender, _) = edge.mesh.open(&core, Purpose::Shard(id.shard)).await.unwrap().split();
-    let query = Query::Unknown(Unknown::new(TEST_QUERY_KIND, Vec::new()));
-    let request = ToOwner::Query { rid: 1, actor: None, conversation: id, query };
-    assert_eq!(sender.missing_feature(request.needs()), Some(Feature::Test));
-
-    edge.mesh.shutdown(Duration::from_secs(1)).await;
-    eventually("the older node to be gone", || {
-        mesh.node_without(Feature::Test).is_none().then_some(())
-    })
-    .await;
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_newer_edge_is_served_and_its_unknown_requests_are_rejected() {
     let mut harness = Harness::start(ONE).await;
-    let edge = harness.edge_with(&node("r1/edge/1"), newer_features());
+    let edge = harness.edge(&node("r1/edge/1"));
     let ann = actor("demo", "ann");
     let id = edge.group_in(harness.shard(1, 0));
     edge.create(&ann, id, &[]).await;
     let mut stream = edge.open(id.shard).await;
     let core = harness.owner(&id.shard).await;
-    let links = harness.cores[&core].mesh.links();
-    let edge_link = links.iter().find(|link| link.peer == *edge.mesh.node()).unwrap();
-    assert_eq!(edge_link.features, Some(newer_features()), "features of a newer node are kept");
 
     let refused = stream.command(&ann, id, Command::Unknown(unknown())).await.unwrap();
     assert_eq!(refused.unwrap_err().code, ErrorCode::UnknownType);

@@ -2,11 +2,10 @@
 
 use wire::command::{Answer, Query, UserCommand};
 use wire::person::ProfileChange;
-use wire::version::{Feature, Features};
 use wire::{ConversationId, Durability, ErrorCode, RegionId, ShardId};
 
 use super::edge::{actor, send, user};
-use super::harness::{DEADLINE, Harness, ONE, THREE, eventually, node};
+use super::harness::{DEADLINE, Harness, ONE, THREE, node};
 use super::notes::wait_for_inbox;
 
 /// This must work without an edge, because the edge that received the block may have crashed.
@@ -50,22 +49,13 @@ async fn a_block_reaches_the_direct_conversation_and_survives_a_takeover() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_direct_conversation_is_placed_only_when_every_node_can_find_it() {
+async fn a_placed_direct_conversation_is_found_after_a_takeover_and_receives_blocks() {
     let mut harness = Harness::start(ONE).await;
     let edge = harness.edge(&node("r1/edge/1"));
-    let older = harness.edge_with(&node("r1/edge/2"), Features::all_except(&Feature::ALL));
     let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
     let record = edge.world.direct_id(&ann.tenant, &ann.user, &bob.user).unwrap();
     let placed = ConversationId { shard: harness.shard(1, 0), ..record };
     let place = |shard| UserCommand::PlaceDirect { with: user("bob"), shard };
-    let _link = older.open(record.shard).await;
-    let refused = edge.request(&ann, record, place(Some(placed.shard))).await.unwrap_err();
-    assert_eq!(refused.code, ErrorCode::UnknownType);
-
-    older.mesh.shutdown(DEADLINE).await;
-    let mesh = harness.cores[&harness.owner(&record.shard).await].mesh.clone();
-    eventually("the upgrade", || mesh.node_without(Feature::DirectHomes).is_none().then_some(()))
-        .await;
     let answer = |is_new| Ok(Answer::Direct { conversation: placed, is_new, blocks: Vec::new() });
     assert_eq!(edge.request(&ann, record, place(Some(placed.shard))).await, answer(true));
     let open = || UserCommand::OpenDirect { with: user("ann") };

@@ -159,19 +159,3 @@ tests:
             exp_annotations:
               summary: Too many sends fail in conversations homed in eu
               runbook_url: docs/runbooks/send-error-budget-burn.md
-
-  - name: an edge of version 0.2.0 beside a newer one pages with its own region
-    interval: 1m
-    input_series:
-      - series: hearth_sends_total{instance="old",region="us",outcome="unavailable"}
-        values: 0+600x20
-      - series: hearth_home_sends_total{instance="new",region="us",home="us",outcome="acked"}
-        values: 0+600x20
-    alert_rule_test:
-      - alertname: HearthSendErrorBudgetBurn
-        eval_time: 10m
-        exp_alerts:
-          - exp_labels: {severity: critical, region: us, window: 1h}
-            exp_annotations:
-              summary: Too many sends fail in conversations homed in us
-              runbook_url: docs/runbooks/send-error-budget-burn.md

@@ -17,7 +17,6 @@ use wire::client::event::GroupPayload;
 use wire::client::http::OpenConversation;
 use wire::command::{Actor, Answer, NamedUser, Refusal, UserCommand};
 use wire::users_may::Ability;
-use wire::version::Feature;
 use wire::{ConversationId, ConversationKind, ErrorCode, ShardId, UserId};
 
 use super::conversations::{VIEW, check_conversation_quota, check_encryption, group_payload};
@@ -118,8 +117,7 @@ impl Pair<'_> {
         let tenant = &self.actor.tenant;
         let origin = self.shared.route.origin(tenant, env.world.tenancy(tenant)?.durability);
         let shard = env.world.new_direct_shard(tenant, origin, self.record)?;
-        let is_supported = env.mesh.node_without(Feature::DirectHomes).is_none();
-        (is_supported && shard != self.record.shard).then_some(shard)
+        (shard != self.record.shard).then_some(shard)
     }
 
     /// Places the conversation in `shard` unless it has a place. Also returns its view if it exists.
@@ -133,8 +131,8 @@ impl Pair<'_> {
         let place = match route.command(self.record, self.actor.clone(), command).await {
             Ok(Answer::Direct { conversation: id, is_new, blocks }) => Place { id, is_new, blocks },
             Err(refusal) if refusal.code.is_retryable() => return Err(refusal),
-            // The owner knows of an older node, or accepts no commands for this conversation. If the
-            // request itself is invalid, the creation fails in the same way.
+            // The owner accepts no commands for this conversation. If the request itself is
+            // invalid, the creation fails in the same way.
             Ok(_) | Err(_) => Place { id: self.record, is_new: false, blocks: Vec::new() },
         };
         if place.is_new {

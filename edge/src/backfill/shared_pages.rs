@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use wire::change::{Change, Event};
 use wire::command::{Answer, Query, Refusal};
 use wire::stream::FromOwner;
+use wire::version::STAMP;
 use wire::{ConversationId, ConversationKind, TenantId, codec};
 
 use super::Backfills;
@@ -176,15 +177,14 @@ fn is_edited(change: &Change) -> bool {
     change.event.message().is_some_and(|it| it.revision.is_some() && !it.is_deleted())
 }
 
-/// Returns the page's key in the region cache. It includes the edge's features, because the home's
-/// response depends on them.
+/// Returns the page's key in the region cache. It includes the stamp, because the cache may
+/// outlive an upgrade.
 fn cache_key(backfills: &Backfills, tenant: &TenantId, key: &Key) -> PageKey {
     let Key { conversation, epoch, has_changes, from } = key;
     let kind = if *has_changes { "changes" } else { "messages" };
-    let features = backfills.env.mesh.features();
     // The cache may outlive a restore, and have changes from after the backup in the same epoch.
     let era = backfills.env.restore_of(tenant).unwrap_or_default().era;
-    let page = format!("{kind}/{from}/{}/{features}", epoch.0.max(era.floor().0));
+    let page = format!("{kind}/{from}/{}/{STAMP}", epoch.0.max(era.floor().0));
     PageKey { tenant: tenant.clone(), conversation: *conversation, page }
 }
 

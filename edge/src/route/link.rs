@@ -19,7 +19,6 @@ use tasks::Backoff;
 use tokio::sync::{Notify, watch};
 use wire::command::{Answer, Refusal};
 use wire::stream::{FromOwner, StreamEnd, ToOwner};
-use wire::version;
 use wire::{NodeId, RegionId, ShardId};
 
 use super::feed::{Feed, RelayWatches as _, Watches};
@@ -241,14 +240,10 @@ async fn serve<F: Feed>(
 /// Writes queued frames in batches until the stream fails.
 async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
     loop {
-        let ((requests, refused), more) = {
+        let (requests, more) = {
             let mut requests = link.requests();
-            let unsent = requests.unsent(FRAMES_PER_FLUSH, |needs| sender.missing_feature(needs));
-            (unsent, requests.has_unsent())
+            (requests.unsent(FRAMES_PER_FLUSH), requests.has_unsent())
         };
-        for (reply, feature) in refused {
-            reply(Err(version::missing_feature(feature)));
-        }
         let (watches, more_watches) =
             link.interest(|interest| (interest.frames(FRAMES_PER_FLUSH), interest.has_frames()));
         let with_receipts = !route.shedding.sheds(Work::Receipts);

@@ -13,7 +13,6 @@ use shard_client::Pending;
 use shard_client::pending::Request;
 use wire::command::{Ack, Actor};
 use wire::stream::ToOwner;
-use wire::version::Feature;
 use wire::{ConversationId, Position, TenantId, UserId};
 
 use super::{OwnerRequest, Reply};
@@ -151,13 +150,8 @@ impl Requests {
         acks
     }
 
-    /// Returns up to `max` frames to send, and the requests that need a feature which the owner
-    /// does not support.
-    pub(super) fn unsent(
-        &mut self,
-        max: usize,
-        missing_feature: impl Fn(Option<Feature>) -> Option<Feature>,
-    ) -> (Vec<Bytes>, Vec<(Reply, Feature)>) {
+    /// Returns up to `max` frames to send.
+    pub(super) fn unsent(&mut self, max: usize) -> Vec<Bytes> {
         while !self.window.is_full()
             && let Some(request) = self.waiting.pop()
         {
@@ -165,9 +159,7 @@ impl Requests {
             let pushed = self.window.requeue(request);
             debug_assert!(pushed.is_ok());
         }
-        let refused = self.window.take_unsupported(max, missing_feature);
-        let refused = refused.into_iter().map(|(it, feature)| (it.reply, feature)).collect();
-        (self.window.take_unsent(max), refused)
+        self.window.take_unsent(max)
     }
 
     /// Returns whether any request can be sent now.

@@ -261,7 +261,7 @@ impl Harness {
         let mut peers: Vec<Mesh> = self.cores.iter().flatten().cloned().collect();
         peers.push(self.mesh.clone());
         let mut options = mesh_options(&self.ca, "r1/worker/1", &peers);
-        options.features.offer(service);
+        options.offers.add(service);
         let mesh = Mesh::start(options).unwrap();
         let is_offered = || shard_client::calls::is_offered(&self.mesh, service);
         wait_until("the edge knows the service", is_offered).await;

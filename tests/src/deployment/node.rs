@@ -17,7 +17,6 @@ use crate::mesh::hearth;
 use crate::process::{Process, Signal, signal};
 
 pub use wire::NodeRole;
-use wire::version::Feature;
 
 const MESH_PORT: u16 = 7400;
 const EDGE_PORT: u16 = 8080;
@@ -111,27 +110,6 @@ impl Node {
             addr(ADMIN_PORT)
         );
         fs::write(self.config(), config).expect("the directory is writable");
-    }
-
-    /// Sets the features that the node withholds after its next start, to simulate an older
-    /// version.
-    ///
-    /// # Panics
-    /// Panics if the configuration file cannot be written.
-    pub fn withhold(&self, features: &[Feature]) {
-        let names: Vec<_> = features.iter().map(|feature| feature.name()).collect();
-        let config = fs::read_to_string(self.config()).expect("the configuration file exists");
-        let lines = config.lines().filter(|line| !line.starts_with("withhold_features ="));
-        let config: Vec<String> = lines
-            .map(|line| {
-                if line == "[mesh]" {
-                    format!("[mesh]\nwithhold_features = {names:?}")
-                } else {
-                    line.to_owned()
-                }
-            })
-            .collect();
-        fs::write(self.config(), config.join("\n") + "\n").expect("the directory is writable");
     }
 
     /// Returns the client-facing URL of an edge.

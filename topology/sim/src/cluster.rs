@@ -18,7 +18,6 @@ use store::Store;
 use store::simulated::Simulated;
 use tokio::sync::watch;
 use topology::{RegionState, World};
-use wire::version::Features;
 use wire::{NodeId, RegionId};
 
 use crate::datacenters::{self, StoreLink};
@@ -39,8 +38,6 @@ pub struct Cluster {
     pub world: Arc<World>,
     pub fabric: Fabric,
     pub store: Arc<Simulated>,
-    /// The protocol features of nodes that start from now on.
-    pub features: Features,
     /// Each region's object storage. Empty unless the cores run the compliance service.
     objects: BTreeMap<RegionId, Arc<objects::Storage>>,
     nodes: BTreeMap<NodeId, Node>,
@@ -105,13 +102,12 @@ impl Cluster {
         world.retired.iter().for_each(|region| store.retire(region.id));
         let resources = Arc::new(NodeResources::generate(Arc::clone(world))?);
         let mutation = mutant.map(|mutant| Mutation::new(mutant, Arc::clone(&store)));
-        let (features, now) = (Features::all(), Duration::ZERO);
+        let now = Duration::ZERO;
         Ok(Self {
             resources,
             world: initial,
             fabric,
             store,
-            features,
             objects: BTreeMap::new(),
             nodes,
             clients,
@@ -161,7 +157,6 @@ impl Cluster {
         let incarnation = nodes::IncarnationOptions {
             world: Arc::clone(&self.world),
             seed: self.rng.random(),
-            features: self.features.clone(),
             objects: self.objects.get(&id.region).cloned(),
         };
         let store = self.store_of(id.region)?;

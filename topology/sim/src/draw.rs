@@ -403,9 +403,7 @@ impl<'a> ScenarioRng<'a> {
                 region: self.region(),
                 every_ms: self.inner.random_range(300..=2_500),
             },
-            Kind::RollingRestart => {
-                Fault::RollingRestart { is_upgrade: self.inner.random_bool(0.5) }
-            }
+            Kind::RollingRestart => Fault::RollingRestart,
         }
     }
 

@@ -116,13 +116,8 @@ pub enum Fault {
         /// Interval between reconnects in milliseconds.
         every_ms: u64,
     },
-    /// Restarts all nodes gracefully, one at a time, as in a rolling upgrade. The fault ends when
-    /// the last node has restarted.
-    RollingRestart {
-        /// Whether nodes run without any protocol features, like an older release, until they are
-        /// restarted.
-        is_upgrade: bool,
-    },
+    /// Restarts all nodes gracefully, one at a time. The fault ends when the last node has restarted.
+    RollingRestart,
 }
 
 /// The directions that a partition blocks.
@@ -215,10 +210,7 @@ impl Fault {
             Self::Flap { region, every_ms } => {
                 format!("client reconnects in {} every {every_ms} ms", name(region))
             }
-            Self::RollingRestart { is_upgrade: false } => "rolling restart of all nodes".into(),
-            Self::RollingRestart { is_upgrade: true } => {
-                "rolling upgrade of all nodes from a version without protocol features".into()
-            }
+            Self::RollingRestart => "rolling restart of all nodes".into(),
         }
     }
 
@@ -268,7 +260,7 @@ impl Fault {
             Self::Cut { a, b, .. } | Self::Loss { a, b, .. } | Self::Delay { a, b, .. } => {
                 vec![*a, *b]
             }
-            Self::RollingRestart { .. } => Vec::new(),
+            Self::RollingRestart => Vec::new(),
         }
     }
 }

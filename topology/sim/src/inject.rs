@@ -11,7 +11,6 @@ use futures_util::FutureExt as _;
 use store::simulated::{Crash, ReplicaFaults};
 use tokio::sync::watch;
 use topology::World;
-use wire::version::Features;
 use wire::{NodeId, RegionId};
 
 use crate::cluster::Cluster;
@@ -138,9 +137,7 @@ impl Injector {
                 self.set_replica_fault(cluster, fault, true)
             }
             Fault::Flap { region, every_ms } => self.flap(*region, Some(*every_ms)),
-            Fault::RollingRestart { .. } => {
-                // Nodes that are currently down also restart with the new version.
-                cluster.features = Features::all();
+            Fault::RollingRestart => {
                 let remaining = cluster.alive().cloned().collect();
                 self.rolling = Some(Rolling { remaining, current: None });
             }
@@ -190,7 +187,7 @@ impl Injector {
             }
             Fault::Flap { region, .. } => self.flap(*region, None),
             // These end when their last step is done.
-            Fault::RollingRestart { .. } | Fault::ChangeRegion { .. } => {}
+            Fault::RollingRestart | Fault::ChangeRegion { .. } => {}
         }
         Ok(())
     }

@@ -19,7 +19,6 @@ use service::{Egress, Handler, ServiceContext, ServiceContextOptions};
 use store::Store;
 use topology::World;
 use wire::service::CHECKS;
-use wire::version::Features;
 use wire::{NodeId, NodeRole, RegionId};
 
 use crate::backend::Backend;
@@ -161,8 +160,6 @@ pub struct IncarnationOptions {
     pub world: Arc<World>,
     /// Seed for the mesh's random choices.
     pub seed: u64,
-    /// The protocol features that the node supports.
-    pub features: Features,
     /// The region's object storage, if its cores run the compliance service.
     pub objects: Option<Arc<objects::Storage>>,
 }
@@ -201,12 +198,11 @@ async fn assemble(
     options.admission.allowlist = Some(world.nodes().into_iter().collect());
     options.world = world.digests();
     options.seed = incarnation.seed;
-    options.features = incarnation.features;
     let objects = incarnation.objects.filter(|_| node.role == NodeRole::Core);
     if objects.is_some() {
-        options.features.offer(COMPLIANCE);
+        options.offers.add(COMPLIANCE);
         if resources.backend.is_some() {
-            options.features.offer(CHECKS);
+            options.offers.add(CHECKS);
         }
     }
     let mesh = Mesh::start(options)?;

@@ -17,7 +17,6 @@ use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 use tracing_subscriber::layer::SubscriberExt as _;
-use wire::version::{Feature, Features};
 use wire::{Durability, RegionId};
 
 use crate::cluster::Cluster;
@@ -163,9 +162,6 @@ impl<'a> Run<'a> {
         let load = &scenario.load;
         if load.erasures > 0 || load.fork_scripts || load.app_scripts || load.external_ids {
             cluster.enable_compliance();
-        }
-        if scenario.is_upgrade() {
-            cluster.features = Features::all_except(&Feature::ALL);
         }
         let ledger = Ledger::new(timeline);
         let (phase, phase_rx) = watch::channel(Phase::Settle);

@@ -130,14 +130,6 @@ impl Load {
 }
 
 impl Scenario {
-    /// Returns whether the scenario upgrades nodes from an older version.
-    #[must_use]
-    pub fn is_upgrade(&self) -> bool {
-        self.faults
-            .iter()
-            .any(|planned| matches!(planned.fault, Fault::RollingRestart { is_upgrade: true }))
-    }
-
     /// Returns whether a region may be failed over, manually or automatically.
     #[must_use]
     pub fn fails_over(&self) -> bool {

@@ -281,7 +281,7 @@ fn external_ids_keep_their_groups_while_regions_are_added_and_removed() {
 
 #[test]
 #[ignore = "soak: app"]
-fn concurrent_openings_agree_during_an_upgrade_and_the_loss_of_a_region() {
+fn concurrent_openings_agree_during_a_rolling_restart_and_the_loss_of_a_region() {
     let world = |_: &str| Ok(world_with_backend(include_str!("../worlds/explore.toml")).unwrap());
     let outcome = run_seed(&Scenario::parse(include_str!("openings.toml"), &world).unwrap(), 1);
     assert!(outcome.held, "{:#?}", outcome.broken);

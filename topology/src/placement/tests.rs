@@ -46,7 +46,7 @@ fn a_healthy_shard_is_served_at_home() {
 }
 
 /// The result is pinned, because two builds that disagree would take shards from each other during
-/// a rolling upgrade.
+/// a rolling restart.
 #[test]
 fn placement_is_the_same_in_every_process_of_every_build() {
     let world = World::default_world();

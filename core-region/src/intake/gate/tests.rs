@@ -1,6 +1,5 @@
 use wire::change::StreamPosition;
 use wire::command::Draft;
-use wire::version::{Feature, TEST_QUERY_KIND};
 use wire::{ClientMsgId, Durability, RegionId, TenantId, UserId, ZoneId};
 
 use super::*;
@@ -200,20 +199,6 @@ fn only_cores_move_conversations_and_only_into_existing_shards() {
         (code("r1/core/1", &offer), code("r1/edge/1", &offer)),
         (None, Some(ErrorCode::Forbidden))
     );
-}
-
-#[test]
-fn a_node_that_withholds_a_feature_rejects_only_the_requests_that_need_it() {
-    let local_group = group(shard(1));
-    let query = Query::Unknown(Unknown::new(TEST_QUERY_KIND, Vec::new()));
-    let request = ToOwner::Query { rid: 1, actor: None, conversation: local_group, query };
-    let older = Features::all_except(&[Feature::Test]);
-    let code = |features: &Features, frame: &ToOwner| {
-        check_feature(features, frame).err().map(|refusal| refusal.code)
-    };
-    assert_eq!(code(&older, &request), Some(ErrorCode::UnknownType));
-    assert_eq!(code(&Features::all(), &request), None);
-    assert_eq!(code(&older, &command("closed", local_group, draft())), None);
 }
 
 #[test]

@@ -97,7 +97,7 @@ impl Node {
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
         let Plan { world, mesh: mut options, mut component } = plan;
         if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &mut component {
-            core.services.advertise(&mut options.features);
+            core.services.advertise(&mut options.offers);
         }
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));
         let mesh = Mesh::start(options)?;

@@ -64,7 +64,6 @@ use tasks::{Signal, Signals, Tasks};
 use tokio::sync::watch;
 use topology::Addresses;
 use wire::client::http::BackupsResponse;
-use wire::version::Features;
 
 use self::config::{CoreConfig, EdgeConfig, Role};
 pub use self::config::{core_example, edge_example, services_example, worker_example};
@@ -365,7 +364,6 @@ impl Process {
         };
         let mut mesh =
             MeshOptions::new(context.node.clone(), context.identity()?, bind, Arc::clone(&net));
-        mesh.features = Features::all_except(&shared.role.common().mesh.withhold_features);
         mesh.admission = context.admission(&shared.addresses.borrow())?;
         shared.admission.lock().clone_from(&mesh.admission);
         shared.expiries.set_mesh(mesh.identity.expires_at());

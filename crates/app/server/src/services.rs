@@ -21,8 +21,8 @@ use service::{Egress, Service, ServiceContext, ServiceContextOptions, StartError
 use store::Store;
 use topology::World;
 use topology::world::Zone;
+use wire::offers::Offers;
 use wire::service::{ACCOUNTS, CHECKS, STORED_LISTS};
-use wire::version::Features;
 use wire::{RegionId, ZoneId};
 
 config::section! {
@@ -127,11 +127,11 @@ impl Services {
     }
 
     /// Advertises the enabled services to other nodes.
-    pub(crate) fn advertise(&self, features: &mut Features) {
-        self.enabled().for_each(|(name, _)| features.offer(name));
-        features.offer(STORED_LISTS);
-        features.offer(ACCOUNTS);
-        features.offer(CHECKS);
+    pub(crate) fn advertise(&self, offers: &mut Offers) {
+        self.enabled().for_each(|(name, _)| offers.add(name));
+        offers.add(STORED_LISTS);
+        offers.add(ACCOUNTS);
+        offers.add(CHECKS);
     }
 
     /// Starts the enabled services and their request handlers. The caller must run the returned

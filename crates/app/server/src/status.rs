@@ -60,9 +60,6 @@ pub(crate) struct Status {
 struct Peer {
     node: String,
     draining: bool,
-    /// Comma-separated feature names. Features unknown to this version appear as numbers.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    features: Option<String>,
     /// The round-trip time, if there is a direct link.
     #[serde(skip_serializing_if = "Option::is_none")]
     rtt_ms: Option<f64>,
@@ -157,15 +154,10 @@ fn peers_up(world: &World, node: &Node) -> Vec<Peer> {
     let membership = node.mesh.membership().borrow().clone();
     let links = node.mesh.links();
     let direct = |id: &NodeId| links.iter().find(|link| link.peer == *id && link.up);
-    let features = |id: &NodeId| {
-        let link = links.iter().find(|link| link.peer == *id);
-        link.and_then(|link| link.features.as_ref()).map(ToString::to_string)
-    };
     let others = membership.nodes.iter().filter(|(id, _)| **id != node.id);
     let peers = others.map(|(id, state)| Peer {
         node: world.name_of(id),
         draining: state.draining,
-        features: features(id),
         rtt_ms: direct(id).and_then(|link| link.rtt).map(|rtt| rtt.as_secs_f64() * 1000.0),
         loss: direct(id).and_then(|link| link.loss),
         window_bytes: direct(id).and_then(|link| link.window_bytes),

@@ -20,7 +20,6 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use wire::NodeId;
 use wire::limits::MESH_FRAME_BYTES;
-use wire::version::{Feature, Features};
 
 use crate::codes;
 use crate::error::{RecvError, SendError};
@@ -84,22 +83,9 @@ impl Channel {
     fn new(shared: Shared, writer: Writer, reader: Reader) -> Self {
         let (shared, outbox) = (Arc::new(shared), Outbox::default());
         Self {
-            sender: Sender {
-                shared: shared.clone(),
-                writer: Some(writer),
-                outbox,
-                shared_features: None,
-                rerouted: None,
-            },
+            sender: Sender { shared: shared.clone(), writer: Some(writer), outbox, rerouted: None },
             receiver: Receiver { shared, reader, inbox: Inbox::default(), rerouted: None },
         }
-    }
-
-    /// Sets the features that both ends support. `None` means that the peer's features are not
-    /// known yet.
-    pub(crate) fn with_features(mut self, shared: Option<Features>) -> Self {
-        self.sender.shared_features = shared;
-        self
     }
 
     /// Makes the channel break when the token is cancelled.
@@ -202,8 +188,6 @@ pub struct Sender {
     /// `None` once the stream has been reset or passed to [`Sender::end`].
     writer: Option<Writer>,
     outbox: Outbox,
-    /// The features that both ends support.
-    shared_features: Option<Features>,
     rerouted: Option<CancellationToken>,
 }
 
@@ -212,14 +196,6 @@ impl Sender {
     #[must_use]
     pub fn peer(&self) -> &NodeId {
         &self.shared.peer
-    }
-
-    /// Returns the feature `required` by a frame if either end does not support it. Such a frame
-    /// must not be sent. If the peer's features are unknown, returns `None` and leaves it to the
-    /// peer to reject the frame.
-    #[must_use]
-    pub fn missing_feature(&self, required: Option<Feature>) -> Option<Feature> {
-        self.shared_features.as_ref()?.missing(required)
     }
 
     /// Buffers one frame for the next [`Sender::flush`]. Flushes immediately once

@@ -13,8 +13,8 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::NodeId;
+use wire::offers::Offers;
 use wire::stream::{Purpose, WorldDigests};
-use wire::version::Features;
 
 use crate::admission::Admission;
 use crate::channel::Channel;
@@ -59,8 +59,8 @@ impl Draining {
 pub(crate) struct NodeContext {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
-    /// The features that this node supports.
-    pub(crate) features: Features,
+    /// The services that this node runs.
+    pub(crate) offers: Offers,
     /// The address advertised to peers.
     pub(crate) addr: SocketAddr,
     pub(crate) timings: Timings,

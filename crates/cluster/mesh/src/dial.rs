@@ -51,10 +51,11 @@ pub(crate) enum DialError {
     #[error("{0}")]
     Connection(#[source] ConnectionError),
     #[error(
-        "the peer does not use mesh format {}: run the same version of Hearth on both nodes",
-        wire::version::FORMAT
+        "the peer runs a release that cannot share a mesh with Hearth {}: stop all nodes, and \
+         start them with the same release",
+        env!("CARGO_PKG_VERSION")
     )]
-    OtherFormat,
+    OtherRelease,
     #[error("{0}")]
     Handshake(#[from] HandshakeError),
     #[error("{0}")]
@@ -66,9 +67,9 @@ impl From<ConnectionError> for DialError {
         let mismatch =
             TransportErrorCode::crypto(rustls::AlertDescription::NoApplicationProtocol.into());
         match error {
-            ConnectionError::TransportError(local) if local.code == mismatch => Self::OtherFormat,
+            ConnectionError::TransportError(local) if local.code == mismatch => Self::OtherRelease,
             ConnectionError::ConnectionClosed(close) if close.error_code == mismatch => {
-                Self::OtherFormat
+                Self::OtherRelease
             }
             error => Self::Connection(error),
         }
@@ -80,7 +81,7 @@ impl DialError {
     /// logged as a warning for the operator.
     pub(crate) fn is_refusal(&self) -> bool {
         match self {
-            Self::Identity(_) | Self::NotAdmitted(_) | Self::OtherFormat => true,
+            Self::Identity(_) | Self::NotAdmitted(_) | Self::OtherRelease => true,
             Self::Handshake(error) => !matches!(
                 error,
                 HandshakeError::Send(_) | HandshakeError::Recv(RecvError::Broken(_))
@@ -290,8 +291,8 @@ pub(crate) fn install(
                 _ => {}
             }
             let (peer, rtt) = (&link.peer, link.rtt());
-            let (features, draining) = (&peer_hello.features, peer_hello.draining);
-            tracing::info!(node = %ctx.node, %peer, ?rtt, %features, draining, "link up");
+            let draining = peer_hello.draining;
+            tracing::info!(node = %ctx.node, %peer, ?rtt, draining, "link up");
             add_admitted(ctx, peer, peer_hello.incarnation, peer_hello.addr);
             ctx.gossip.link_up(peer);
         }

@@ -93,7 +93,7 @@ fn check_mesh_id(ctx: &NodeContext, hello: &Hello) -> Result<(), HandshakeError>
 pub(crate) fn hello(ctx: &NodeContext, connection: u64, lost: Option<u64>) -> Hello {
     Hello {
         node: ctx.node.clone(),
-        features: ctx.features.clone(),
+        offers: ctx.offers.clone(),
         draining: ctx.draining.borrow().is_announced(),
         incarnation: ctx.incarnation,
         addr: ctx.addr,

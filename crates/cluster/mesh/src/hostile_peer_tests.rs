@@ -9,8 +9,8 @@ use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, ReadError, Toki
 use tokio::time::timeout;
 use wire::NodeId;
 use wire::codec::Unknown;
+use wire::offers::Offers;
 use wire::stream::{Hello, Notice, Purpose, StreamHeader, WorldDigests};
-use wire::version::Features;
 
 use crate::ca::{Identity, MeshCa};
 use crate::channel::Channel;
@@ -30,7 +30,7 @@ pub(crate) fn node(name: &str) -> NodeId {
 }
 
 fn open(purpose: Purpose) -> StreamHeader {
-    StreamHeader::Open { purpose, features: Features::all() }
+    StreamHeader::Open { purpose, reserved: Vec::new() }
 }
 
 pub(crate) fn options(ca: &MeshCa, name: &str) -> MeshOptions {
@@ -86,7 +86,7 @@ impl Rogue {
     pub(crate) fn hello(&self, claimed: &NodeId) -> Hello {
         Hello {
             node: claimed.clone(),
-            features: Features::default(),
+            offers: Offers::default(),
             draining: false,
             incarnation: 1,
             addr: self.endpoint.local_addr().unwrap(),
@@ -337,5 +337,5 @@ async fn a_node_of_an_older_format_is_refused_with_the_reason() {
     let config = ClientConfig::new(Arc::new(QuicClientConfig::try_from(older).unwrap()));
     let connecting = rogue.endpoint.connect_with(config, mesh.local_addr(), SERVER_NAME).unwrap();
     let error = DialError::from(timeout(DEADLINE, connecting).await.unwrap().unwrap_err());
-    assert!(matches!(error, DialError::OtherFormat) && error.is_refusal(), "{error}");
+    assert!(matches!(error, DialError::OtherRelease) && error.is_refusal(), "{error}");
 }

@@ -10,8 +10,8 @@ use tasks::clock;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::NodeId;
+use wire::offers::Offers;
 use wire::stream::{Hello, WorldDigests};
-use wire::version::Features;
 
 use crate::loss::Loss;
 use crate::path::{Path, Paths};
@@ -33,8 +33,8 @@ pub(crate) struct Link {
     pub(crate) dialled_by_smaller: bool,
     /// The peer's incarnation.
     pub(crate) incarnation: u64,
-    /// The features that the peer supports.
-    pub(crate) features: Features,
+    /// The services that the peer runs.
+    pub(crate) offers: Offers,
     /// When this node dials a replacement because a certificate is about to expire, in Unix
     /// seconds.
     pub(crate) replace_at: Mutex<Option<u64>>,
@@ -69,7 +69,7 @@ impl Link {
             id,
             dialled_by_smaller,
             incarnation: hello.incarnation,
-            features: hello.features.clone(),
+            offers: hello.offers.clone(),
             replace_at: Mutex::default(),
             world: Mutex::new(hello.world.clone()),
             clock_difference: Mutex::default(),

@@ -16,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 use wire::NodeId;
 use wire::stream::{Purpose, WorldDigests};
-use wire::version::{Feature, Features};
 
 use crate::admission::Admission;
 use crate::ca::Identity;
@@ -65,13 +64,10 @@ pub struct LinkStatus {
     /// The direct link's measured round-trip time.
     pub rtt: Option<Duration>,
     /// The fraction of this node's recent datagrams that the direct link lost, including those
-    /// whose copy arrived. Zero if the peer runs 0.2.0, which does not measure it.
+    /// whose copy arrived.
     pub loss: Option<f64>,
     /// The direct link's congestion window, in bytes.
     pub window_bytes: Option<u64>,
-    /// The features that the peer announced when the link was established, or `None` if there is no
-    /// link.
-    pub features: Option<Features>,
     /// The relay that a new channel would try first. `None` if it would use the direct link or
     /// there is no route.
     pub relayed_via: Option<NodeId>,
@@ -97,7 +93,7 @@ impl Mesh {
             timings,
             admission,
             world,
-            features,
+            offers,
         } = options;
         let tls = Tls::new(&node, identity)?;
         let secret = secret.unwrap_or_else(|| transport::secret_of(&node, &tls));
@@ -129,7 +125,7 @@ impl Mesh {
             paths,
             node,
             incarnation,
-            features,
+            offers,
             addr: advertise.unwrap_or(local),
             transport: transport::transport(&timings),
             timings,
@@ -246,9 +242,9 @@ impl Mesh {
     #[must_use]
     pub fn offers(&self, node: &NodeId, service: &str) -> Option<bool> {
         if node == self.node() {
-            return Some(self.features().offers(service));
+            return Some(self.ctx().offers.has(service));
         }
-        self.ctx().peers.link(node).map(|link| link.features.offers(service))
+        self.ctx().peers.link(node).map(|link| link.offers.has(service))
     }
 
     /// Returns a watch on the live nodes, including this one.
@@ -415,32 +411,6 @@ impl Mesh {
         self.ctx().tasks.panicked()
     }
 
-    /// Returns the features that this node supports and announces to peers.
-    #[must_use]
-    pub fn features(&self) -> &Features {
-        &self.ctx().features
-    }
-
-    /// Returns a node that does not support `feature`, checking this node and all connected peers.
-    /// A core also counts while it is unreachable, because it may return and own shards.
-    #[must_use]
-    pub fn node_without(&self, feature: Feature) -> Option<NodeId> {
-        if !self.features().has(feature) {
-            return Some(self.node().clone());
-        }
-        self.ctx().peers.peer_without(feature)
-    }
-
-    /// Returns whether `node` is known not to support `feature`. This is only known for this node
-    /// and connected peers.
-    #[must_use]
-    pub fn lacks_feature(&self, node: &NodeId, feature: Feature) -> bool {
-        if node == self.node() {
-            return !self.features().has(feature);
-        }
-        self.ctx().peers.link(node).is_some_and(|link| !link.features.has(feature))
-    }
-
     /// Returns the lowest round-trip time of the direct link to `node`, if there is one.
     #[must_use]
     pub fn min_rtt(&self, node: &NodeId) -> Option<Duration> {
@@ -464,7 +434,6 @@ impl Mesh {
                 rtt: link.map(Link::rtt),
                 loss: link.map(|link| link.loss.lock().outbound()),
                 window_bytes: link.map(|link| link.connection.stats().path.cwnd),
-                features: link.map(|link| link.features.clone()),
                 relayed_via,
             })
         };

@@ -77,10 +77,8 @@ fn loopback(ctx: &NodeContext, purpose: &Purpose) -> Result<Channel, OpenError> 
         return Err(OpenError::Stopped);
     }
     let (opener, acceptor) = Channel::loopback(&ctx.node, &ctx.loopbacks, &ctx.stop);
-    let features = Some(ctx.features.clone());
-    let acceptor = acceptor.with_features(features.clone());
     ctx.enqueue_incoming((ctx.node.clone(), purpose.clone(), acceptor));
-    Ok(opener.with_features(features))
+    Ok(opener)
 }
 
 /// Returns the current routes to `peer`.
@@ -122,7 +120,7 @@ async fn try_route(
     purpose: &Purpose,
 ) -> Result<Channel, String> {
     match route {
-        Route::Direct(link) => match timeout(STREAM_TIMEOUT, direct(ctx, &link, purpose)).await {
+        Route::Direct(link) => match timeout(STREAM_TIMEOUT, direct(&link, purpose)).await {
             Ok(opened) => opened,
             Err(_) => Err("the peer's channel limit is reached".to_owned()),
         },
@@ -137,10 +135,10 @@ async fn try_route(
     }
 }
 
-async fn direct(ctx: &NodeContext, link: &Arc<Link>, purpose: &Purpose) -> Result<Channel, String> {
+async fn direct(link: &Arc<Link>, purpose: &Purpose) -> Result<Channel, String> {
     let (send, recv) = link.connection.open_bi().await.map_err(|error| error.to_string())?;
     let mut channel = Channel::direct(link.peer.clone(), send, recv, Some(link.hold()));
-    let header = open_header(ctx, purpose);
+    let header = open_header(purpose);
     channel.halves().0.send(header).await.map_err(|error| error.to_string())?;
-    Ok(channel.with_features(Some(ctx.features.intersection(&link.features))))
+    Ok(channel)
 }

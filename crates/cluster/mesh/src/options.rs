@@ -8,8 +8,8 @@ use net::Net;
 use tasks::clock;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use wire::NodeId;
+use wire::offers::Offers;
 use wire::stream::WorldDigests;
-use wire::version::Features;
 
 use crate::admission::Admission;
 use crate::ca::Identity;
@@ -46,9 +46,8 @@ pub struct MeshOptions {
     pub admission: Admission,
     /// The world that this node announces. Nodes with different founding values are rejected.
     pub world: WorldDigests,
-    /// The features to announce: all that this build supports, or fewer while older nodes are still
-    /// running.
-    pub features: Features,
+    /// The services to announce.
+    pub offers: Offers,
 }
 
 impl MeshOptions {
@@ -70,7 +69,7 @@ impl MeshOptions {
             timings: Timings::default(),
             admission: Admission::default(),
             world: WorldDigests::default(),
-            features: Features::all(),
+            offers: Offers::default(),
         }
     }
 }

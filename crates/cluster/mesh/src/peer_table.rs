@@ -11,7 +11,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wire::stream::REPORTED_LINKS_MAX;
-use wire::version::{Feature, Features};
 use wire::{NodeId, NodeRole, RegionId};
 
 use crate::link::Link;
@@ -47,8 +46,6 @@ struct Peer {
     /// hello.
     learned: Option<(u64, SocketAddr)>,
     link: Option<Arc<Link>>,
-    /// The features that the last link announced.
-    features: Option<Features>,
     /// The last link that was lost.
     lost: Option<Lost>,
     /// Number of failed dials since the last link was established.
@@ -227,15 +224,6 @@ impl PeerTable {
         self.peers.lock().get(node)?.lost.map(|lost| lost.id)
     }
 
-    /// See [`Mesh::node_without`](crate::Mesh::node_without).
-    pub(crate) fn peer_without(&self, feature: Feature) -> Option<NodeId> {
-        let peers = self.peers.lock();
-        let mut counted =
-            peers.iter().filter(|(node, peer)| peer.link.is_some() || node.role == NodeRole::Core);
-        let lacks = |peer: &Peer| peer.features.as_ref().is_some_and(|it| !it.has(feature));
-        counted.find(|(_, peer)| lacks(peer)).map(|(node, _)| node.clone())
-    }
-
     /// Returns all active links.
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         self.peers.lock().values().filter_map(|peer| peer.link.clone()).collect()
@@ -274,7 +262,6 @@ impl PeerTable {
             return Installed::Superseded;
         }
         let replaced = peer.link.replace(link.clone());
-        peer.features = Some(link.features.clone());
         peer.failures = 0;
         peer.last_error.clear();
         peer.reported.remove(&self.me);

@@ -68,9 +68,8 @@ pub(crate) async fn open(
     ctx.admission().check(target, peer_chain.as_ref().and_then(|chain| chain.first()))?;
     let mut channel = Channel::relayed(target.clone(), TlsStream::Client(tunnel), via.hold());
     wildcard::introduce((&ctx.node, &*own_tls), peer_chain.as_deref(), &mut channel).await?;
-    channel.halves().0.send(open_header(ctx, purpose)).await?;
-    let link = ctx.peers.link(target);
-    Ok(channel.with_features(link.map(|link| ctx.features.intersection(&link.features))))
+    channel.halves().0.send(open_header(purpose)).await?;
+    Ok(channel)
 }
 
 /// Acts as the relay: forwards a stream between `from` and `target` until both ends have closed it.
@@ -192,8 +191,8 @@ async fn handshake(
     }
     let mut channel = Channel::relayed(origin.clone(), TlsStream::Server(tunnel), via.hold());
     let (peer, header) = wildcard::identify(&ctx.node, &subject, &mut channel).await?;
-    let StreamHeader::Open { purpose, features } = header else {
+    let StreamHeader::Open { purpose, .. } = header else {
         return Err(RelayError::UnexpectedStream);
     };
-    Ok((peer, purpose, channel.with_features(Some(ctx.features.intersection(&features)))))
+    Ok((peer, purpose, channel))
 }

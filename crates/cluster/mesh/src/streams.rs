@@ -24,8 +24,7 @@ pub(crate) async fn serve(
 ) {
     let mut channel = Channel::direct(link.peer.clone(), send, recv, Some(link.hold()));
     let refusal = match timeout(HEADER_TIMEOUT, read_header(&mut channel)).await {
-        Ok(Ok(StreamHeader::Open { purpose, features })) => {
-            let channel = channel.with_features(Some(ctx.features.intersection(&features)));
+        Ok(Ok(StreamHeader::Open { purpose, .. })) => {
             return ctx.enqueue_incoming((link.peer.clone(), purpose, channel));
         }
         Ok(Ok(StreamHeader::Relay(target))) => {

@@ -29,9 +29,9 @@ use crate::proof::{self, IdentityError};
 /// Placeholder server name for the TLS API. The server is identified by its URI SAN instead.
 pub(crate) const SERVER_NAME: &str = "mesh.hearth.internal";
 
-/// Returns the ALPN protocol of a link. Nodes with different formats fail the TLS handshake.
+/// Returns the ALPN protocol of a link. Nodes with different stamps fail the TLS handshake.
 fn link_alpn() -> Vec<u8> {
-    format!("hearth-mesh/{}", wire::version::FORMAT).into_bytes()
+    format!("hearth-mesh/{}", wire::version::STAMP).into_bytes()
 }
 
 /// Returns the ALPN protocol of the TLS session inside a relayed stream. It differs from a link's

@@ -13,7 +13,7 @@ use topology::World;
 use wire::change::Home;
 use wire::command::{Actor, Answer, MeshCommand, Refusal};
 use wire::stream::{FromOwner, StreamEnd, ToOwner};
-use wire::{ConversationId, NodeId, ShardId, TenantId, UserId, version};
+use wire::{ConversationId, NodeId, ShardId, TenantId, UserId};
 
 use crate::connect;
 use crate::owner_view::OwnerView;
@@ -325,14 +325,6 @@ impl Driver {
     /// Sends the requests not yet sent on this stream. Returns false if the stream is broken.
     async fn send_pending(&mut self, sender: &mut Sender) -> bool {
         while self.pending.has_unsent() {
-            // Fail the requests that the owner's version does not support, so that later requests
-            // do not wait for its upgrade.
-            for (respond, feature) in self
-                .pending
-                .take_unsupported(FRAMES_PER_FLUSH, |required| sender.missing_feature(required))
-            {
-                respond(Response::Answered(Err(version::missing_feature(feature))));
-            }
             for frame in self.pending.take_unsent(FRAMES_PER_FLUSH) {
                 if sender.feed(frame).await.is_err() {
                     return false;

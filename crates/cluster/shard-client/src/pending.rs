@@ -7,7 +7,6 @@ use std::time::Instant;
 use bytes::Bytes;
 use wire::ConversationId;
 use wire::stream::ToOwner;
-use wire::version::Feature;
 
 /// Bounds the queue length at this multiple of the request limit. Completed entries stay in the
 /// queue while an earlier request is outstanding.
@@ -17,8 +16,6 @@ const COMPLETED_FACTOR: usize = 16;
 struct Entry<T> {
     conversation: ConversationId,
     frame: Bytes,
-    /// The feature that the owner must support for this request.
-    required: Option<Feature>,
     /// `None` if the request never times out.
     deadline: Option<Instant>,
     /// `None` if the request is complete but an earlier request is still outstanding.
@@ -29,7 +26,6 @@ struct Entry<T> {
 pub struct Request<T> {
     conversation: ConversationId,
     frame: Bytes,
-    required: Option<Feature>,
     deadline: Option<Instant>,
     recipient: T,
 }
@@ -43,7 +39,7 @@ impl<T> Request<T> {
         recipient: T,
         deadline: Option<Instant>,
     ) -> Self {
-        Self { conversation, frame: frame.to_bytes(), required: frame.needs(), deadline, recipient }
+        Self { conversation, frame: frame.to_bytes(), deadline, recipient }
     }
 
     /// Returns the conversation that the request addresses.
@@ -110,14 +106,7 @@ impl<T> Pending<T> {
             return Err(recipient);
         }
         let frame = frame(self.next_rid());
-        let required = frame.needs();
-        self.push_frame(Request {
-            conversation,
-            frame: frame.to_bytes(),
-            required,
-            deadline,
-            recipient,
-        });
+        self.push_frame(Request { conversation, frame: frame.to_bytes(), deadline, recipient });
         Ok(())
     }
 
@@ -133,7 +122,6 @@ impl<T> Pending<T> {
                 taken.push(Request {
                     conversation: *conversation,
                     frame,
-                    required: entry.required,
                     deadline: entry.deadline,
                     recipient,
                 });
@@ -180,16 +168,10 @@ impl<T> Pending<T> {
     }
 
     fn push_frame(&mut self, request: Request<T>) {
-        let Request { conversation, frame, required, deadline, recipient } = request;
+        let Request { conversation, frame, deadline, recipient } = request;
         self.bytes += frame.len();
         self.outstanding += 1;
-        self.entries.push_back(Entry {
-            conversation,
-            frame,
-            required,
-            deadline,
-            recipient: Some(recipient),
-        });
+        self.entries.push_back(Entry { conversation, frame, deadline, recipient: Some(recipient) });
     }
 
     /// Marks all requests as unsent, for a new stream.
@@ -209,27 +191,6 @@ impl<T> Pending<T> {
             .collect();
         self.sent = self.entries.len().min(self.sent + max);
         unsent
-    }
-
-    /// Removes those of the next `max` unsent requests that need a feature the owner does not
-    /// support, and returns their recipients with the missing feature.
-    pub fn take_unsupported(
-        &mut self,
-        max: usize,
-        missing: impl Fn(Option<Feature>) -> Option<Feature>,
-    ) -> Vec<(T, Feature)> {
-        let mut unsupported = Vec::new();
-        for entry in self.entries.iter_mut().skip(self.sent).take(max) {
-            if let Some(feature) = missing(entry.required)
-                && let Some(recipient) = entry.recipient.take()
-            {
-                self.bytes -= std::mem::take(&mut entry.frame).len();
-                self.outstanding -= 1;
-                unsupported.push((recipient, feature));
-            }
-        }
-        self.drop_completed();
-        unsupported
     }
 
     /// Returns whether there are unsent requests.
@@ -318,7 +279,6 @@ mod tests {
     use std::time::Duration;
 
     use wire::command::Query;
-    use wire::version::{Features, TEST_QUERY_KIND};
 
     use super::*;
 
@@ -392,27 +352,6 @@ mod tests {
         assert_eq!(
             new.take_unsent(9).iter().map(decode).collect::<Vec<_>>(),
             [(0, 0), (2, 0), (4, 2)]
-        );
-    }
-
-    #[test]
-    fn requests_that_the_owner_does_not_support_are_rejected_and_the_rest_are_sent() {
-        let mut pending = queue_with(3);
-        let query =
-            wire::command::Query::Unknown(wire::codec::Unknown::new(TEST_QUERY_KIND, Vec::new()));
-        let conversation = pending.entries[1].conversation;
-        let frame = ToOwner::Query { rid: 2, actor: None, conversation, query };
-        pending.entries[1].required = Request::new(conversation, &frame, (), None).required;
-        let older = Features::default();
-        let unsupported = pending.take_unsupported(9, |required| older.missing(required));
-        assert_eq!(
-            unsupported.iter().map(|(_, feature)| *feature).collect::<Vec<_>>(),
-            [Feature::Test]
-        );
-        assert_eq!(pending.take_unsent(9).len(), 2);
-        assert!(pending.complete(2).is_none() && pending.complete(4).is_some());
-        assert!(
-            pending.take_unsupported(9, |required| Features::all().missing(required)).is_empty()
         );
     }
 

@@ -18,7 +18,8 @@
 //! | [`revocation`] | the cutoffs of revoked tokens | edges and services |
 //! | [`stream`] | frames, by direction | nodes |
 //! | [`trace`] | the identity of a span | clients and nodes |
-//! | [`version`] | feature negotiation | nodes |
+//! | [`offers`] | the services of a node | nodes |
+//! | [`version`] | the releases that may share data or a mesh | nodes and storage |
 //! | [`codec`] | the binary encoding and its compatibility rules | |
 //!
 //! The `schema` feature derives JSON Schemas for the client types. `tests/api` generates the API
@@ -38,6 +39,7 @@ pub mod limits;
 pub mod message;
 pub mod mls;
 pub mod mqtt;
+pub mod offers;
 pub mod person;
 pub mod presence;
 pub mod receipt;

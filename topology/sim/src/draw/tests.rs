@@ -58,8 +58,7 @@ fn every_kind_of_fault_is_drawn() {
         KINDS.len() + 5,
         "the weighted kinds, plus failover, shut-out, liar, no-store and slow-store"
     );
-    let restarts =
-        drawn.iter().filter(|fault| matches!(fault, Fault::RollingRestart { .. })).count();
+    let restarts = drawn.iter().filter(|fault| matches!(fault, Fault::RollingRestart)).count();
     assert!(restarts * 20 < drawn.len(), "{restarts} of {}", drawn.len());
 }
 

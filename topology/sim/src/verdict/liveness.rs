@@ -93,7 +93,7 @@ fn spans<'a>(
 ) -> impl Iterator<Item = Range<u64>> + 'a {
     evidence.spans.iter().filter(move |(fault, ..)| select(fault)).map(|(fault, from, to)| {
         // These end with their last step, which is not recorded.
-        let is_open = matches!(fault, Fault::ChangeRegion { .. } | Fault::RollingRestart { .. });
+        let is_open = matches!(fault, Fault::ChangeRegion { .. } | Fault::RollingRestart);
         millis(*from)..if is_open { u64::MAX } else { millis(*to) }
     })
 }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use admin::LogFormat;
 use config::{LoadError, Section, Table, section};
 use wire::NodeRole;
-use wire::version::Feature;
 
 use super::origins::Origin;
 use super::proxies::{Network, ProxyProtocol};
@@ -75,10 +74,6 @@ section! {
         /// File with the serial numbers of revoked certificates, one per line in hexadecimal, as
         /// written by `hearth admin ca revoke`. Links that use them are closed.
         revoked: Option<PathBuf> = optional(r#""revoked.txt""#),
-        /// Protocol features that this node neither advertises nor uses. While
-        /// all nodes withhold the features of a new version, you can roll back to the previous one.
-        /// The upgrade guide lists all features.
-        withhold_features: Vec<Feature> = default("[]"),
     }
 }
 

@@ -145,7 +145,7 @@ pub struct Link {
     pub to: RegionId,
     /// Round-trip time in microseconds, or `None` if no direct link is up.
     pub rtt_us: Option<u32>,
-    /// The fraction of recent datagrams that were lost. Nodes of 0.2.0 omit this and the window.
+    /// The fraction of recent datagrams that were lost.
     pub loss: Option<f64>,
     pub window_bytes: Option<u64>,
     pub relayed_via: Option<RegionId>,

@@ -8,15 +8,10 @@ use wire::NodeId;
 
 use crate::incarnation;
 
-/// Number of identity changes after which being declared dead is no longer attributed to the
-/// network, and the node raises its incarnation.
-const REJOINS_MAX: u32 = 3;
+/// The lowest `change` of a raised incarnation, by which peers recognize it.
+const RAISED_CHANGE_MIN: u32 = 3;
 
-/// Maximum lead over the clock to which a node may raise its incarnation, in milliseconds. Peers
-/// accept twice as much, to allow for clock skew.
-const LEAD_MAX_MS: u64 = incarnation::AHEAD_MAX_MS / 2;
-
-/// The same for overtaking an incarnation that a peer has already accepted.
+/// Maximum lead over the clock of an incarnation that a node overtakes, in milliseconds.
 const OVERTAKE_LEAD_MAX_MS: u64 = incarnation::AHEAD_MAX_MS - 60_000;
 
 /// A member's identity. If two have the same node id, the higher incarnation wins, and then the
@@ -43,7 +38,7 @@ impl Member {
     /// its incarnation in the pool since it started.
     pub(crate) fn started_as(&self, incarnation: u64) -> bool {
         self.incarnation == incarnation
-            || (self.change >= REJOINS_MAX && self.incarnation > incarnation)
+            || (self.change >= RAISED_CHANGE_MIN && self.incarnation > incarnation)
     }
 
     /// Returns an identity that wins over `earlier`, if that is a run of the same node which started
@@ -53,8 +48,7 @@ impl Member {
         let is_ahead = earlier.node == self.node && earlier.incarnation > self.incarnation;
         (is_ahead && earlier.incarnation < latest).then(|| Self {
             incarnation: earlier.incarnation + 1,
-            // Peers recognize a raised incarnation by this count.
-            change: self.change.max(REJOINS_MAX),
+            change: self.change.max(RAISED_CHANGE_MIN),
             ..self.clone()
         })
     }
@@ -68,17 +62,7 @@ impl foca::Identity for Member {
     type Addr = NodeId;
 
     fn renew(&self) -> Option<Self> {
-        let mut renewed = self.changed();
-        // Being declared dead repeatedly suggests that a previous run had a higher incarnation,
-        // because the wall clock has since been set back. A peer of version 0.2.0 may not name that
-        // incarnation, so guess it with exponentially growing increments.
-        if let Some(exponent) = renewed.change.checked_sub(REJOINS_MAX) {
-            let raised = renewed.incarnation.saturating_add(1 << exponent.min(26));
-            // Peers reject incarnations that are too far ahead of their clocks.
-            let latest = clock::unix_ms().saturating_add(LEAD_MAX_MS);
-            renewed.incarnation = raised.min(latest.max(renewed.incarnation));
-        }
-        Some(renewed)
+        Some(self.changed())
     }
 
     fn addr(&self) -> NodeId {
@@ -105,25 +89,15 @@ mod tests {
             change: 7,
             ..Member::unknown(node, addr)
         };
-        let mut now =
+        let now =
             Member { incarnation: before.incarnation - 7_200_000, change: 0, ..before.clone() };
-        let mut renewals = 0;
-        while !now.win_addr_conflict(&before) {
-            let renewed = now.renew().unwrap();
-            assert!(
-                renewed.win_addr_conflict(&now),
-                "foca requires a renewed identity to win the conflict"
-            );
-            now = renewed;
-            renewals += 1;
-        }
-        assert!(renewals < 30, "{renewals}");
-        for _ in 0..100 {
-            now = now.renew().unwrap();
-        }
+        let raised = now.overtaking(&before).unwrap();
+        assert!(raised.win_addr_conflict(&before) && raised.started_as(now.incarnation));
         assert!(
-            now.incarnation < clock::unix_ms() + incarnation::AHEAD_MAX_MS,
-            "peers still accept the incarnation"
+            raised.renew().unwrap().win_addr_conflict(&raised),
+            "foca requires a renewed identity to win the conflict"
         );
+        let far_ahead = Member { incarnation: incarnation::max_accepted(), ..before };
+        assert_eq!(now.overtaking(&far_ahead), None, "peers would reject the incarnation");
     }
 }

@@ -12,7 +12,7 @@ use crate::codec::{
     CodecError, Head, Numbered, Reader, Unknown, kinds, numbered, pack, pack_record,
 };
 use crate::ids::{NodeId, RegionId, ShardId, ZoneId};
-use crate::version::Features;
+use crate::offers::Offers;
 
 /// Maximum size of a header or notice.
 pub const HEADER_BYTES_MAX: usize = 64 * 1024;
@@ -28,8 +28,8 @@ pub enum StreamHeader {
     Open {
         /// The purpose of a channel.
         purpose: Purpose,
-        /// The features of the node that opens the channel.
-        features: Features,
+        /// Always empty. A field cannot be removed from the encoding.
+        reserved: Vec<u16>,
     },
     /// Requests that the receiver forward the rest of this stream to the given node over its own
     /// link.
@@ -133,8 +133,8 @@ crate::record!(WorldDigests);
 pub struct Hello {
     /// The node's id, which must match its certificate.
     pub node: NodeId,
-    /// The features that the node supports.
-    pub features: Features,
+    /// The services that the node runs.
+    pub offers: Offers,
     /// Whether the node is draining.
     pub draining: bool,
     /// Increases each time the node starts.
@@ -157,7 +157,7 @@ numbered!(Purpose);
 kinds! {
     StreamHeader:
     1 => Control,
-    2 => Open { purpose, features },
+    2 => Open { purpose, reserved },
     3 => Relay(target),
     4 => Relayed(origin),
     5 => Between { origin, target },

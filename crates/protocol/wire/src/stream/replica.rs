@@ -62,7 +62,7 @@ pub enum ToReplica {
     },
     /// Turns the stream into a stream of [`Announcement`]s. Only cores may send this.
     Subscribe {
-        /// Selects the conversations whose IDs name these shards. Release 0.2.0 always selects all.
+        /// Selects the conversations whose IDs name these shards. `None` is malformed.
         origins: Option<Vec<ShardId>>,
     },
     /// Asks for [`Announcement::Heads`]. Only cores of the same region may send this.

@@ -2,11 +2,10 @@
 
 use super::{UNSUPPORTED, frame};
 use crate::codec::{Unknown, kinds};
-use crate::command::{Actor, Command, Query, UserCommand};
+use crate::command::{Actor, Command, Query};
 use crate::ids::{ConversationId, Epoch, UserId};
 use crate::signal::Signal;
 use crate::trace::TraceContext;
-use crate::version::{Feature, TEST_QUERY_KIND};
 
 /// A frame to the owner of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,18 +94,4 @@ kinds! {
     4 => Unwatch { conversation },
     5 => Signal { actor, conversation, signal },
     UNSUPPORTED => Unsupported { kind },
-}
-
-impl ToOwner {
-    /// Returns the feature that the owner must support.
-    #[must_use]
-    pub fn needs(&self) -> Option<Feature> {
-        if let Self::Command { command: Command::User(command), .. } = self
-            && matches!(command, UserCommand::PlaceDirect { shard: Some(_), .. })
-        {
-            return Some(Feature::DirectHomes);
-        }
-        let Self::Query { query: Query::Unknown(query), .. } = self else { return None };
-        (query.kind == TEST_QUERY_KIND).then_some(Feature::Test)
-    }
 }

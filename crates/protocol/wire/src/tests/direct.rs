@@ -5,8 +5,6 @@ use super::samples;
 use crate::change::StreamPosition;
 use crate::command::{Answer, Command, UserCommand};
 use crate::ids::{Epoch, UserId};
-use crate::stream::ToOwner;
-use crate::version::Feature;
 
 #[test]
 fn the_placement_of_a_direct_conversation_has_a_stable_encoding() {
@@ -16,15 +14,4 @@ fn the_placement_of_a_direct_conversation_has_a_stable_encoding() {
     check_numbered("direct_command", vec![("place", Command::from(place))]);
     let answer = Answer::Direct { conversation, is_new: true, blocks };
     check_numbered("direct_answer", vec![("direct", answer)]);
-}
-
-#[test]
-fn only_a_placement_in_another_shard_needs_the_feature() {
-    let conversation = samples::conversation();
-    let needs = |shard| {
-        let command = UserCommand::PlaceDirect { with: UserId::new("bob").unwrap(), shard }.into();
-        ToOwner::Command { rid: 1, actor: samples::actor(), conversation, command, trace: None }
-            .needs()
-    };
-    assert_eq!([needs(Some(conversation.shard)), needs(None)], [Some(Feature::DirectHomes), None]);
 }

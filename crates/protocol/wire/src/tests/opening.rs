@@ -7,8 +7,8 @@ use super::growth::{assert_numbered_compat, assert_record_compat};
 use super::samples;
 use crate::codec::CodecError;
 use crate::ids::{NodeId, ZoneId};
+use crate::offers::Offers;
 use crate::stream::{Hello, Notice, Purpose, REPORTED_LINKS_MAX, StreamHeader, WorldDigests};
-use crate::version::{Feature, Features};
 
 fn node(name: &str) -> NodeId {
     name.parse().unwrap()
@@ -27,9 +27,8 @@ fn purposes() -> Vec<(&'static str, Purpose)> {
 }
 
 fn headers() -> Vec<(String, StreamHeader)> {
-    let features = || [Feature::Test].into_iter().collect();
     let open = purposes().into_iter().map(|(name, purpose)| {
-        (format!("open_{name}"), StreamHeader::Open { purpose, features: features() })
+        (format!("open_{name}"), StreamHeader::Open { purpose, reserved: vec![1] })
     });
     open.chain([
         ("control".to_owned(), StreamHeader::Control),
@@ -48,7 +47,7 @@ fn headers() -> Vec<(String, StreamHeader)> {
 fn hello() -> Hello {
     Hello {
         node: node("r2/core/1"),
-        features: [Feature::Test].into_iter().collect(),
+        offers: postcard::from_bytes(&[1, 1]).unwrap(),
         draining: true,
         incarnation: 1_700_000_000_000,
         addr: "192.0.2.7:7400".parse().unwrap(),
@@ -64,11 +63,11 @@ fn world() -> WorldDigests {
 }
 
 fn notices() -> Vec<(&'static str, Notice)> {
-    let no_features =
-        Hello { features: Features::default(), addr: "[::1]:7".parse().unwrap(), ..hello() };
+    let no_offers =
+        Hello { offers: Offers::default(), addr: "[::1]:7".parse().unwrap(), ..hello() };
     vec![
         ("hello", Notice::Hello(hello())),
-        ("hello_without_features", Notice::Hello(no_features)),
+        ("hello_without_features", Notice::Hello(no_offers)),
         ("links", Notice::Links(vec![(node("r1/edge/2"), 1_500), (node("r3/core/1"), 88_000)])),
         ("world", Notice::World(world())),
         ("clock", Notice::Clock(1_700_000_000_000)),

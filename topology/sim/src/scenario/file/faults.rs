@@ -45,8 +45,6 @@ config::section! {
         every_ms: Option<u64> = optional("800") in 10..=3_600_000,
         /// Whether unsynced data is lost as well.
         power_loss: bool = default("false"),
-        /// Whether nodes run an older version, without any features, until they restart.
-        older: bool = default("false"),
     }
 }
 
@@ -76,7 +74,7 @@ pub(super) const KINDS: &[(&str, &[&str])] = &[
     ("late-writes", &["region", "share", "by_ms"]),
     ("diverge", &["region", "share"]),
     ("flap", &["region", "every_ms"]),
-    ("rolling-restart", &["older"]),
+    ("rolling-restart", &[]),
 ];
 
 /// All faults must end by `deadline_ms`. If the world or the deadline is `None` because of an
@@ -152,7 +150,7 @@ fn fault(
     let node = || find_node(world?, keys.node.as_ref()?, errors);
     let region = || find_region(world?, keys.region.as_ref()?, errors);
     let link = || find_link(world, keys.between.as_ref()?, errors);
-    let FaultKeys { ways, what, share, rate, jump_ms, power_loss, older, above_bytes, .. } = *keys;
+    let FaultKeys { ways, what, share, rate, jump_ms, power_loss, above_bytes, .. } = *keys;
     Some(match kind {
         "kill" => Fault::Kill { node: node()? },
         "power-loss" => Fault::PowerLoss { node: node()? },
@@ -181,7 +179,7 @@ fn fault(
         }
         "diverge" => Fault::Diverge { region: region()?, share: share? },
         "flap" => Fault::Flap { region: region()?, every_ms: keys.every_ms? },
-        "rolling-restart" => Fault::RollingRestart { is_upgrade: older },
+        "rolling-restart" => Fault::RollingRestart,
         _ => return None,
     })
 }

@@ -125,7 +125,7 @@ fn every_kind_of_fault_is_parsed() {
         ("kind = \"fail-over\"\nregion = \"us-east\"", Fault::FailOver { region: us }),
         ("kind = \"add-region\"\nregion = \"us-east\"", change(Direction::Add)),
         ("kind = \"remove-region\"\nregion = \"us-east\"", change(Direction::Remove)),
-        ("kind = \"rolling-restart\"", Fault::RollingRestart { is_upgrade: false }),
+        ("kind = \"rolling-restart\"", Fault::RollingRestart),
     ];
     for (keys, expected) in &cases {
         assert_eq!(fault(keys).as_ref(), Ok(expected), "{keys}");
@@ -210,7 +210,6 @@ fn invalid_values_are_rejected() {
             "kind = \"cut\"\nbetween = [\"eu-west\", \"us-east\"]\nways = \"two\"",
             "unknown variant `two`, expected `both` or `one`",
         ),
-        ("kind = \"rolling-restart\"\nolder = 1", "invalid type for \"older\": expected boolean"),
         (
             "for = 30\nkind = \"rolling-restart\"",
             "the fault ends at 31 s, but faults must end by 30 s; use for = 29",

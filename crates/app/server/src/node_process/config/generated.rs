@@ -100,12 +100,3 @@ fn the_example_files_are_current() {
     assert_current("deploy/edge.example.toml", &edge_example());
     assert_current("deploy/nodes.example.toml", &topology::addresses::example());
 }
-
-#[test]
-fn the_upgrade_guide_lists_every_feature() {
-    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/upgrade.md");
-    let guide = fs::read_to_string(guide).unwrap();
-    for feature in Feature::ALL {
-        assert!(guide.contains(&format!("\n| `{feature}` |")), "{feature} has no row");
-    }
-}

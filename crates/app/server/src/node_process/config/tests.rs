@@ -26,7 +26,6 @@ fn a_core_requires_only_its_identity_and_its_store() {
     assert_eq!(common.who.world, common.file.with_file_name("world.toml"));
     assert_eq!(common.mesh.key, common.file.with_file_name("node.key.pem"));
     assert_eq!((common.mesh.bind, &common.admin.token_file), (None, &None));
-    assert!(common.mesh.withhold_features.is_empty());
     assert_eq!(common.admin.bind.to_string(), "127.0.0.1:9400");
     assert_eq!(
         (common.log.format, common.log.level.as_str()),
@@ -80,8 +79,8 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
             "line 6: invalid value for \"bind\": invalid socket address",
         ),
         (
-            "[mesh]\nwithhold_features = [\"wings\"]",
-            "unknown variant `wings`, expected one of `test`, `direct-homes`, `presence-ring`",
+            "[mesh]\nwithhold_features = [\"direct-homes\"]",
+            "line 6: unknown key \"withhold_features\" in [mesh]",
         ),
         ("[log]\nformat = \"xml\"", "expected `text` or `json`"),
         ("[shutdown]\ndrain_timeout_s = -1", "\"drain_timeout_s\""),
