@@ -31,37 +31,35 @@ config::section! {
         /// a shard accesses the replicas of a closer region itself, which takes a second round trip
         /// but less CPU time.
         voter_rtt_min as "voter_rtt_min_ms": Duration = default("1") in 0..=1_000 => Duration::from_millis,
-
-        // These were keys in 0.2.0. They move to `internal` in the release after 0.3.0.
+    }
+    internal {
         /// Maximum number of requests queued for one shard. At the limit, the core stops reading
         /// from the shard's streams.
-        queued_per_shard: usize = deprecated("1024") in COUNT,
+        queued_per_shard: usize = 1_024,
         /// Maximum number of outstanding requests per stream. At the limit, the core stops reading
         /// from that stream.
-        outstanding_per_stream: usize = deprecated("4096") in COUNT,
+        outstanding_per_stream: usize = 4_096,
         /// Maximum size of the feed data queued for one stream. On overflow, the subscription is
         /// dropped as lagged.
-        feed_bytes_per_stream: usize = deprecated("8388608") in COUNT,
+        feed_bytes_per_stream: usize = 8 * 1024 * 1024,
         /// Maximum number of conversations that a shard loads from the store concurrently.
-        concurrent_loads: usize = deprecated("128") in COUNT,
+        concurrent_loads: usize = 128,
         /// Maximum number of conversations that a shard keeps in memory. At the limit, the least
         /// recently used one that is fully projected is evicted.
-        conversations_cached: usize = deprecated("50000") in COUNT,
+        conversations_cached: usize = 50_000,
         /// Maximum estimated size of those conversations, including their deduplication state.
-        cached_bytes_per_shard: usize = deprecated("268435456") in COUNT,
+        cached_bytes_per_shard: usize = 256 * 1024 * 1024,
         /// Maximum number of concurrent log appends per shard. At the limit, commands wait and are
         /// batched into a larger frame.
-        frames_in_flight: usize = deprecated("16") in 1..=1024,
+        frames_in_flight: usize = 16,
         /// Maximum number of frames that a shard projects concurrently.
-        concurrent_projections: usize = deprecated("64") in COUNT,
+        concurrent_projections: usize = 64,
         /// Maximum number of concurrent reads, such as history pages, per shard. Up to 16 times as
         /// many run or wait, and up to 4 times as many for one user; further reads fail with
         /// `overloaded`.
-        concurrent_reads: usize = deprecated("64") in COUNT,
+        concurrent_reads: usize = 64,
         /// Maximum backoff after a failed attempt to claim a shard.
-        backoff_max as "claim_backoff_max_ms": Duration = deprecated("3000") in 100..=60_000 => Duration::from_millis,
-    }
-    internal {
+        backoff_max: Duration = Duration::from_millis(3_000),
         /// Minimum time between the appends of two frames, unless the first one is committed sooner
         /// or the second one is full.
         pacing_delay_min: Duration = Duration::ZERO,

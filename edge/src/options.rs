@@ -6,7 +6,6 @@ use std::time::Duration;
 const COUNT: RangeInclusive<u32> = 1..=u32::MAX;
 const MEMORY: RangeInclusive<u32> = 16 * 1024 * 1024..=u32::MAX;
 const SECONDS: RangeInclusive<u32> = 1..=3_600;
-const MILLIS: RangeInclusive<u32> = 0..=3_600_000;
 
 config::section! {
     /// Resource limits and timeouts of an edge. The defaults assume a dedicated machine.
@@ -65,47 +64,45 @@ config::section! {
         /// Maximum lifetime of a session, even if its token is valid for longer. The session is
         /// then closed with code 4001.
         session_ttl as "session_ttl_s": Duration = default("86400") in 60..=604_800 => Duration::from_secs,
-
-        // These were keys in 0.2.0. They move to `internal` in the release after 0.3.0.
-        /// Minimum average rate of a request head or body. The timeout grows by one second each
-        /// time this many bytes arrive.
-        http_bytes_per_second_min: u32 = deprecated("200") in COUNT,
-        /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed
-        /// after this many responses; HTTP/2 refuses further streams until one completes.
-        http_pipelined: u32 = deprecated("32") in COUNT,
-        /// Maximum number of outstanding requests per shard. Further requests fail with
-        /// `overloaded`.
-        requests_per_shard: usize = deprecated("8192") in COUNT,
-        /// Maximum number of outstanding requests per session. At the limit, the edge stops reading
-        /// from the session.
-        requests_per_session: usize = deprecated("64") in COUNT,
-        /// Maximum number of events queued for one session. On overflow, the session is marked
-        /// `behind` in that conversation and catches up from history.
-        outbox_events: usize = deprecated("256") in COUNT,
-        /// Maximum size of the events queued for one session.
-        outbox_bytes: usize = deprecated("262144") in COUNT,
-        /// How long `hello` waits for a replica or for the homes of the user's conversations.
-        /// Conversations whose home responds later are attached then.
-        hello_wait as "hello_wait_ms": Duration = deprecated("3000") in MILLIS => Duration::from_millis,
-        /// How long events are held after `hello` for the client's first frame. If that frame is a
-        /// `sync`, its response is sent first.
-        first_frame_wait as "first_frame_wait_ms": Duration = deprecated("1000") in MILLIS => Duration::from_millis,
-        /// Closes a session with code 4030 if it reads none of its pending data for this long.
-        stall_timeout as "stall_timeout_s": Duration = deprecated("30") in SECONDS => Duration::from_secs,
-        /// Closes a session with code 4030 if it stays `behind` for this long.
-        behind_timeout as "behind_timeout_s": Duration = deprecated("120") in SECONDS => Duration::from_secs,
-        /// Closes a session with code 1008 after this many invalid frames within
-        /// `abuse_window_s`.
-        bad_frames: u32 = deprecated("20") in COUNT,
-        /// Time window for `bad_frames`.
-        abuse_window as "abuse_window_s": Duration = deprecated("10") in SECONDS => Duration::from_secs,
-        /// How long the edge stays subscribed to a conversation after its last session ends, in
-        /// case clients reconnect.
-        linger as "linger_s": Duration = deprecated("15") in SECONDS => Duration::from_secs,
-        /// Lifetime of a stream token.
-        stream_token_ttl as "stream_token_ttl_s": Duration = deprecated("60") in 1..=60 => Duration::from_secs,
     }
     internal {
+        /// Minimum average rate of a request head or body. The timeout grows by one second each
+        /// time this many bytes arrive.
+        http_bytes_per_second_min: u32 = 200,
+        /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed
+        /// after this many responses; HTTP/2 refuses further streams until one completes.
+        http_pipelined: u32 = 32,
+        /// Maximum number of outstanding requests per shard. Further requests fail with
+        /// `overloaded`.
+        requests_per_shard: usize = 8_192,
+        /// Maximum number of outstanding requests per session. At the limit, the edge stops reading
+        /// from the session.
+        requests_per_session: usize = 64,
+        /// Maximum number of events queued for one session. On overflow, the session is marked
+        /// `behind` in that conversation and catches up from history.
+        outbox_events: usize = 256,
+        /// Maximum size of the events queued for one session.
+        outbox_bytes: usize = 256 * 1024,
+        /// How long `hello` waits for a replica or for the homes of the user's conversations.
+        /// Conversations whose home responds later are attached then.
+        hello_wait: Duration = Duration::from_millis(3_000),
+        /// How long events are held after `hello` for the client's first frame. If that frame is a
+        /// `sync`, its response is sent first.
+        first_frame_wait: Duration = Duration::from_millis(1_000),
+        /// Closes a session with code 4030 if it reads none of its pending data for this long.
+        stall_timeout: Duration = Duration::from_secs(30),
+        /// Closes a session with code 4030 if it stays `behind` for this long.
+        behind_timeout: Duration = Duration::from_secs(120),
+        /// Closes a session with code 1008 after this many invalid frames within
+        /// `abuse_window`.
+        bad_frames: u32 = 20,
+        /// Time window for `bad_frames`.
+        abuse_window: Duration = Duration::from_secs(10),
+        /// How long the edge stays subscribed to a conversation after its last session ends, in
+        /// case clients reconnect.
+        linger: Duration = Duration::from_secs(15),
+        /// Lifetime of a stream token.
+        stream_token_ttl: Duration = Duration::from_secs(60),
         /// How long an HTTP request waits for [`Limits::page_memory_bytes`] to have room.
         page_wait: Duration = Duration::from_secs(5),
         /// How long events are held for the pong of a client that has sent no frame, and for the

@@ -41,9 +41,9 @@ sends_per_second = 1
 sends_burst = 1
 "#;
 
-/// Generous timeouts, so that no session is closed when a loaded machine keeps its connection
+/// A generous timeout, so that no session is closed when a loaded machine keeps its connection
 /// stalled for long.
-const LIMITS: &str = "[edge]\nstall_timeout_s = 120\nheartbeat_s = 60\n";
+const LIMITS: &str = "[edge]\nheartbeat_s = 60\n";
 
 fn conformance_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("conformance")

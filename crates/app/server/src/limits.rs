@@ -45,9 +45,6 @@ impl UpLimits {
         };
         config::load(path, |root| {
             let LimitsFile { mut edge, core, store } = root.read()?;
-            for warning in root.errors().warnings() {
-                control_api::out::note(format_args!("warning: {}, {warning}", path.display()));
-            }
             edge.limit_loopback &=
                 has_remote_clients || root.table("edge")?.contains("limit_loopback");
             let reserve = Reserve { bytes: store.reserve_bytes, ..Reserve::default() };
@@ -79,18 +76,19 @@ mod tests {
     #[test]
     fn given_limits_apply_and_invalid_ones_are_reported_with_line_and_hint() {
         assert!(read("[edge]\nlimit_loopback = true").unwrap().edge.limit_loopback);
-        let limits = read("[edge]\nsessions = 7\n[core]\nframes_in_flight = 3\n").unwrap();
-        assert_eq!((limits.edge.sessions, limits.core.frames_in_flight), (7, 3));
+        let limits = read("[edge]\nsessions = 7\n[core]\ncached_mib_per_core = 3\n").unwrap();
+        assert_eq!((limits.edge.sessions, limits.core.cached_mib_per_core), (7, 3));
         for (text, expected) in [
             (
                 "[edge]\nsessions = 0",
                 "line 2: sessions = 0 is out of range; use a value from 1 to 4294967295",
             ),
-            ("[edge]\nstall_timeout_s = -3", "-3 is out of range; use a value from 1 to 3600"),
-            ("[edge]\nstream_token_ttl_s = 61", "61 is out of range; use a value from 1 to 60"),
+            ("[edge]\nheartbeat_s = -3", "-3 is out of range; use a value from 1 to 3600"),
+            ("[edge]\nsession_ttl_s = 59", "59 is out of range; use a value from 60 to 604800"),
+            ("[edge]\nstream_token_ttl_s = 60", "line 2: unknown key \"stream_token_ttl_s\""),
             ("[edge]\nsesions = 5", "did you mean \"sessions\"?"),
-            ("[core]\nframes_in_flight = \"many\"", "example: frames_in_flight = 16"),
-            ("[cores]\nconcurrent_reads = 1", "did you mean \"core\"?"),
+            ("[core]\ncached_mib_per_core = \"many\"", "example: cached_mib_per_core = 2048"),
+            ("[cores]\ncached_mib_per_core = 1", "did you mean \"core\"?"),
         ] {
             let error = read(text).err().unwrap_or_default();
             assert!(error.contains(expected), "{text}: {error}");

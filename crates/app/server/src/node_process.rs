@@ -168,9 +168,6 @@ fn run(mut role: Role, args: &NodeArgs) -> anyhow::Result<()> {
     }
     let log = &role.common().log;
     admin::telemetry::init(log.format, &log.level);
-    for warning in &role.common().warnings {
-        tracing::warn!("{}, {warning}", args.config.display());
-    }
     admin::telemetry::metrics();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(Box::pin(run_process(role)));

@@ -39,7 +39,6 @@ pub enum LoadError {
 #[derive(Debug, Default)]
 pub struct Diagnostics {
     errors: RefCell<Vec<ConfigError>>,
-    pub(crate) warnings: RefCell<Vec<String>>,
     /// Number of values that were missing or invalid, and were replaced by a fallback.
     pub(crate) fallbacks: Cell<usize>,
 }
@@ -48,11 +47,6 @@ impl Diagnostics {
     pub fn add(&self, line: usize, problem: impl Into<String>, hint: impl Into<String>) {
         let error = ConfigError { line, problem: problem.into(), hint: hint.into() };
         self.errors.borrow_mut().push(error);
-    }
-
-    /// Returns a message for each deprecated key that has been read.
-    pub fn warnings(&self) -> Vec<String> {
-        self.warnings.borrow().clone()
     }
 
     pub(crate) fn finish<T>(self, value: Option<T>) -> Result<T, ConfigErrors> {

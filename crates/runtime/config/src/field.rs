@@ -18,24 +18,15 @@ pub enum Kind {
     Required(&'static str),
     Optional(&'static str),
     Default(&'static str),
-    /// Like `Default`, but undocumented. The next release rejects the key.
-    Deprecated(&'static str),
     Inline(&'static [Field]),
-    Nested {
-        layout: Layout,
-        doc: &'static str,
-        fields: &'static [Field],
-    },
+    Nested { layout: Layout, doc: &'static str, fields: &'static [Field] },
 }
 
 impl Field {
     /// The default or example value, as TOML.
     pub(crate) fn example(&self) -> &'static str {
         match self.kind {
-            Kind::Required(toml)
-            | Kind::Optional(toml)
-            | Kind::Default(toml)
-            | Kind::Deprecated(toml) => toml,
+            Kind::Required(toml) | Kind::Optional(toml) | Kind::Default(toml) => toml,
             Kind::Inline(_) | Kind::Nested { .. } => "{}",
         }
     }
@@ -54,11 +45,6 @@ pub fn leaves(fields: &'static [Field]) -> Vec<&'static Field> {
         _ => vec![field],
     };
     fields.iter().flat_map(expand).collect()
-}
-
-/// Like [`leaves`], without the deprecated keys.
-pub(crate) fn documented(fields: &'static [Field]) -> impl Iterator<Item = &'static Field> {
-    leaves(fields).into_iter().filter(|field| !matches!(field.kind, Kind::Deprecated(_)))
 }
 
 /// The TOML syntax of a subsection.

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::field::{documented, one_line};
+use crate::field::{leaves, one_line};
 use crate::{Field, Kind, Layout};
 
 /// The plain keys under one TOML header. The header of the root table is empty.
@@ -14,7 +14,7 @@ struct Block {
 
 fn blocks(path: &str, header: String, doc: &'static str, fields: &'static [Field]) -> Vec<Block> {
     let mut all = vec![Block { header, doc, keys: Vec::new() }];
-    for field in documented(fields) {
+    for field in leaves(fields) {
         let Kind::Nested { layout, doc, fields } = field.kind else {
             all[0].keys.push(field);
             continue;

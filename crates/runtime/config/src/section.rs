@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 
-use crate::field::documented;
+use crate::field::leaves;
 use crate::{Field, Kind, Layout, Located, Table};
 
 /// Declares a struct that is read from a TOML table. Its doc comments are the user documentation.
@@ -16,7 +16,6 @@ use crate::{Field, Kind, Layout, Located, Table};
 /// | `required(example)` | must be set. With an `Option` type, the rest of the section is still returned if it is not |
 /// | `optional(example)` | an `Option` that is `None` if the key is absent |
 /// | `default(value)` | has this value if the key is absent |
-/// | `deprecated(value)` | like `default`, but undocumented, and listed by [`Diagnostics::warnings`](crate::Diagnostics::warnings) if it is set |
 /// | `nested()` | a subsection; see [`Nested`] |
 /// | `inline()` | another section whose keys appear in this table |
 ///
@@ -103,7 +102,6 @@ macro_rules! section {
     (@kind $type:ty, required($toml:literal)) => { $crate::Kind::Required($toml) };
     (@kind $type:ty, optional($toml:literal)) => { $crate::Kind::Optional($toml) };
     (@kind $type:ty, default($toml:literal)) => { $crate::Kind::Default($toml) };
-    (@kind $type:ty, deprecated($toml:literal)) => { $crate::Kind::Deprecated($toml) };
     (@kind $type:ty, inline()) => { $crate::Kind::Inline(<$type as $crate::Section>::FIELDS) };
     (@kind $type:ty, nested()) => { $crate::Kind::nested::<$type>() };
     (@read $table:ident, inline, $field:expr) => {{ $field; $crate::Section::read($table) }};
@@ -135,7 +133,7 @@ impl Table<'_> {
     #[must_use]
     pub fn read<T: Section>(&self) -> Option<T> {
         for key in self.keys().filter(|key| !declares(T::FIELDS, key)) {
-            let known: Vec<_> = documented(T::FIELDS).map(|field| field.key).collect();
+            let known: Vec<_> = leaves(T::FIELDS).into_iter().map(|field| field.key).collect();
             self.reject_key(key, &known);
         }
         T::read(self)

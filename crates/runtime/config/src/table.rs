@@ -187,7 +187,7 @@ impl<'a> Table<'a> {
                 Err(error) => self.reject_value(field, value, &error),
             }
         }
-        let (Kind::Default(toml) | Kind::Deprecated(toml)) = field.kind else {
+        let Kind::Default(toml) = field.kind else {
             return T::deserialize(UnitDeserializer::<ValueError>::new()).ok();
         };
         let default = plain_value(toml)
@@ -225,14 +225,6 @@ impl<'a> Table<'a> {
             self.require(field);
         }
         let value = self.get(field.key)?;
-        if matches!(field.kind, Kind::Deprecated(_)) {
-            self.errors.warnings.borrow_mut().push(format!(
-                "line {}: \"{}\"{} is deprecated, and the next release will reject it; remove it",
-                value.span().start,
-                field.key,
-                self.location()
-            ));
-        }
         if let Some((min, max)) = field.range
             && let Ok(number) = f64::deserialize(ValueDeserializer::from(value.clone()))
             && !(min..=max).contains(&number)

@@ -100,26 +100,6 @@ fn every_error_is_reported_with_its_line_and_a_hint() {
 }
 
 #[test]
-fn a_deprecated_key_applies_with_a_warning_and_is_undocumented() {
-    crate::section! {
-        /// A queue.
-        struct Queue {
-            /// Its size.
-            size: u32 = default("1"),
-            depth: u32 = deprecated("2"),
-        }
-    }
-    let read = |text| parse(text, |root| Some((root.read::<Queue>()?, root.errors().warnings())));
-    let (queue, warnings) = read("size = 5").unwrap();
-    assert_eq!((queue.size, queue.depth, warnings.len()), (5, 2, 0));
-    let (queue, warnings) = read("\ndepth = 7").unwrap();
-    assert_eq!(queue.depth, 7);
-    assert!(warnings[0].starts_with("line 2: \"depth\" is deprecated"), "{warnings:?}");
-    assert_eq!(read("depth = 7\nother = 1").err().unwrap().0[0].hint, "valid keys are size");
-    assert!(!(example("", Queue::FIELDS) + &reference(Queue::FIELDS)).contains("depth"));
-}
-
-#[test]
 fn validation_does_not_run_on_fallback_values() {
     let text = "name = 'x'\n[listener]\nalso = []\ntimeout_ms = 0\n";
     assert_eq!(read(text).unwrap_err(), "line 2: conflict; change one");

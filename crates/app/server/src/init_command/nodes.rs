@@ -118,11 +118,7 @@ fn keys_of(role: Role) -> Vec<String> {
         Kind::Nested { fields, .. } => {
             leaves(fields).iter().map(|field| format!("{}.{}", section.key, field.key)).collect()
         }
-        Kind::Required(_)
-        | Kind::Optional(_)
-        | Kind::Default(_)
-        | Kind::Deprecated(_)
-        | Kind::Inline(_) => Vec::new(),
+        Kind::Required(_) | Kind::Optional(_) | Kind::Default(_) | Kind::Inline(_) => Vec::new(),
     };
     leaves(fields).into_iter().flat_map(keys).collect()
 }

@@ -46,7 +46,6 @@ fn load<T: Section>(
             root.error("missing key \"node\"", "set node = \"eu-west/core/1\", or HEARTH_NODE");
         }
         let mut config: T = root.read()?;
-        common(&mut config).warnings = root.errors().warnings();
         let identity = &mut common(&mut config).who;
         identity.node = node.or_else(|| identity.node_in_file.clone())?;
         Some(config)
@@ -305,8 +304,6 @@ section! {
     internal {
         /// The path of the configuration file.
         file: PathBuf = PathBuf::new(),
-        /// The messages about its deprecated keys. The log does not exist yet when it is read.
-        warnings: Vec<String> = Vec::new(),
     }
 }
 

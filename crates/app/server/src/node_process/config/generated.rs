@@ -12,8 +12,7 @@ const INTRO: &str = "\
 
 <!-- Generated from the `section!` declarations. To update, run the tests with HEARTH_BLESS=1. -->
 
-All configuration files are TOML. Unknown keys are errors. A deprecated key is not listed here: it logs a
-warning, and the changelog names it. Keys that end in `_s` are in seconds. Hearth reports all errors in a file at
+All configuration files are TOML. Unknown keys are errors. Keys that end in `_s` are in seconds. Hearth reports all errors in a file at
 once, each with its line number and a hint. `hearth admin config core|edge|worker|nodes|world|services` prints a
 commented example file, and `hearth topology check FILE` validates a world file.
 

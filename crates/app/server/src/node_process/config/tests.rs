@@ -87,7 +87,8 @@ fn every_error_names_the_file_and_line_and_has_a_hint() {
         ("[admn]\nbind = \"127.0.0.1:1\"", "did you mean \"admin\"?"),
         ("[edge]\nbind = \"127.0.0.1:1\"", "unknown key \"edge\""),
         ("replication_factor = ", "invalid TOML"),
-        ("[limits]\nframes_in_flight = 0", "line 6: frames_in_flight = 0 is out of range"),
+        ("[limits]\ncached_mib_per_core = 0", "line 6: cached_mib_per_core = 0 is out of range"),
+        ("[limits]\nframes_in_flight = 8", "line 6: unknown key \"frames_in_flight\" in [limits]"),
         ("[limits]\nsessions = 1", "unknown key \"sessions\" in [limits]"),
     ] {
         let error = core(&format!("{CORE}{extra}\n")).unwrap_err();
