@@ -436,7 +436,7 @@ fn opening_a_zone_without_its_schema_fails_with_a_clear_error() {
             Scylla::connect(options(&cluster, RegionId(1), &fresh_prefix())).await.unwrap();
         let Err(error) = connection.store().await else { panic!("opened") };
         assert!(error.to_string().contains("apply the schema first"), "{error}");
-        assert_eq!(connection.schema().plan().await.unwrap().len(), 2, "one step for each zone");
+        assert_eq!(connection.schema().plan().await.unwrap().len(), 4, "two steps for each zone");
         assert!(!connection.schema().check().await.unwrap().is_empty());
     });
 }

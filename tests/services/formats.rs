@@ -100,6 +100,44 @@ async fn a_services_directory_or_ledger_of_another_format_is_rejected_and_left_u
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn all_data_names_the_oldest_release_that_may_open_it() {
+    let mut mesh = Mesh::in_world(&small_world());
+    mesh.kill_9();
+    let [backups, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (url, restored) = (format!("file://{}", backups.path().display()), target.path());
+    let create = ["backup", "create", "--to", &url, "--zone", "eu", "--json"];
+    let [earlier, newest] = [(); 2].map(|()| {
+        let created: serde_json::Value = serde_json::from_str(&mesh.run_ok(&create)).unwrap();
+        created["backup_id"].as_str().unwrap().to_owned()
+    });
+    let restore = ["backup", "restore", "--from", &url, "--data", restored.to_str().unwrap()];
+    let restore_earlier = [&restore[..], &["--backup", &earlier]].concat();
+    let (region, up) = (mesh.dir().join(REGION), &["up"][..]);
+    let manifest = backups.path().join(format!("eu/backups/{newest}/manifest"));
+    for (file, commands) in [
+        (region.join("format"), vec![up, &create]),
+        (region.join("services").join(MARKER), vec![up, &create]),
+        (region.join("ledger").join(MARKER), vec![up, &create]),
+        (manifest, vec![&create[..], &restore, &restore_earlier]),
+    ] {
+        let original = fs::read_to_string(&file).unwrap();
+        let first_word = original.split_whitespace().next().unwrap();
+        let stamp = first_word.trim_start_matches("hearth-backup-");
+        assert_ne!(stamp.parse::<u32>().unwrap(), FORMAT, "0.3.0 would open {}", file.display());
+
+        let copies = if file.ends_with("format") { 2 } else { 1 };
+        fs::write(&file, original.replacen(stamp, "7002000", copies)).unwrap();
+        let dirs = [file.parent().unwrap(), backups.path(), restored];
+        let before = dirs.map(files);
+        for args in commands {
+            assert_fails(mesh.command(args), "needs Hearth 7.2.0 or later").await;
+            assert!(dirs.map(files) == before, "{args:?} wrote beside {}", file.display());
+        }
+        fs::write(&file, original).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restore_rejects_an_older_or_misplaced_ledger_before_it_writes_to_its_target() {
     let mesh = Mesh::in_world(&small_world());
     let [backups, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());

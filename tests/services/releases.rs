@@ -135,6 +135,12 @@ async fn open_data_directory(archive: &Path) {
     copy_contents(&unpacked.path().join("data"), data.path());
     let mesh = start(data, &unpacked.path().join("witnesses"));
     verify(&mesh, unpacked.path()).await;
+    // Releases 0.2.0 and 0.3.0 reject any other number than their format.
+    for file in ["format", "services/hearth.format", "ledger/hearth.format"] {
+        let text = fs::read_to_string(mesh.dir().join("eu-west").join(file)).unwrap();
+        let stamp: u32 = text.split_whitespace().next().unwrap().parse().unwrap();
+        assert!(stamp > wire::version::FORMAT, "{file} has {stamp}");
+    }
 }
 
 async fn restore_backup(archive: &Path) {

@@ -1,7 +1,6 @@
 //! Follows the upgrade guide with the server of a team that the last release has set up.
 
 use std::fs;
-use std::path::Path;
 
 use hearth_stories::e2ee::{Driver, Offline};
 use hearth_stories::mesh::{hearth, release_source, released_hearth};
@@ -135,15 +134,9 @@ async fn read(device: &mut Driver, group: &str) -> Vec<Value> {
     history["messages"].as_array_mut().unwrap().iter_mut().map(|it| it["body"].take()).collect()
 }
 
-async fn replace(server: &mut Server, program: &Path, args: &str) {
-    server.stop().await;
-    server.program = program.into();
-    server.start(args).await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: upgrade"]
-async fn a_team_of_the_release_is_upgraded_rolled_back_and_restored() {
+async fn a_team_of_the_release_is_upgraded_and_restored() {
     let mut server = Server::new();
     let url = format!("http://{}", free_address().await);
     let args = format!("--url {url} --backup-to backups --backup-every 1");
@@ -153,27 +146,22 @@ async fn a_team_of_the_release_is_upgraded_rolled_back_and_restored() {
     let login = json!({"username": "bob", "password": PASSWORD, "device_id": "phone"});
     let phone = post(&url, "/v1/login", login).await;
     team.work("released").await;
+    let (cid, welcome) = team.add_member().await;
+    team.demote_a_subscriber(&cid).await;
+    team.ann.request_ok("PUT", "/v1/retention", json!({"keep_s": 86_400})).await;
     next_backup(&team.ann).await;
 
-    replace(&mut server, hearth(), &args).await;
+    server.stop().await;
+    server.program = hearth().into();
+    server.start(&args).await;
     team.work("upgraded").await;
     next_backup(&team.ann).await;
     server.run_ok("hearth doctor").await;
     post(&url, "/v1/login/refresh", json!({"refresh_token": phone["refresh_token"]})).await;
-    let (cid, welcome) = team.add_member().await;
-    team.demote_a_subscriber(&cid).await;
-    // This version indexes the chats for it, in tables that the release does not know.
-    team.ann.request_ok("PUT", "/v1/retention", json!({"keep_s": 86_400})).await;
-
-    replace(&mut server, &released_hearth(), &args).await;
     assert_eq!(team.ann.get("/v1/subscriptions").await["subscriptions"][0]["state"], "demoted");
     assert_eq!(team.ann.direct(&cid).await, welcome);
     assert_eq!(log_in(&url, "cid").await.message(&welcome, 1).await["body"], "welcome");
     assert_eq!(team.ann.get("/v1/retention").await["keep_s"], 86_400);
-    team.work("returned").await;
-    next_backup(&team.ann).await;
-
-    replace(&mut server, hearth(), &args).await;
     let mut new_device = Driver::typescript(&device(&url, "ann", "new").await).await;
     new_device.ok(json!({"do": "restore", "code": team.recovery_code})).await;
     assert_eq!(read(&mut new_device, &team.secret_group).await[0], "first");
@@ -187,33 +175,10 @@ async fn a_team_of_the_release_is_upgraded_rolled_back_and_restored() {
     server.run_ok("hearth backup restore --from backups").await;
     server.start(&args).await;
     team.work("restored").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "soak: upgrade"]
-async fn the_release_restores_the_backup_from_before_an_upgrade() {
-    let mut server = Server::new();
-    let url = format!("http://{}", free_address().await);
-    let args = format!("--url {url} --backup-to backups --backup-every 1");
-    server.program = released_hearth();
-    let ready = server.start(&args).await;
-    let mut team = Box::pin(Team::found(&url, &ready["setup_code"])).await;
-    team.work("released").await;
-    server.stop().await;
-    let backup = server.run_ok("hearth backup create --to backups --json").await;
-    let backup = text(&serde_json::from_str::<Value>(&backup).unwrap()["backup_id"]);
-
-    server.program = hearth().into();
-    server.start(&args).await;
-    let (cid, _) = team.add_member().await;
-    next_backup(&team.ann).await;
 
     server.stop().await;
     server.program = released_hearth();
-    fs::rename(server.path("data"), server.path("data.new")).unwrap();
-    server.run_ok(&format!("hearth backup restore --from backups --backup {backup}")).await;
-    server.start(&args).await;
-    assert!(!team.ann.get("/v1/accounts").await.to_string().contains(&cid));
-    team.work("returned").await;
-    next_backup(&team.ann).await;
+    server.fails(&format!("hearth up {args}"), "Nothing was changed").await;
+    fs::remove_dir_all(server.path("data")).unwrap();
+    server.fails("hearth backup restore --from backups", "Use the version that wrote it").await;
 }

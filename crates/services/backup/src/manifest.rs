@@ -10,14 +10,14 @@ use compliance::clock::{Clock, Jump};
 use conversation::shard::Lease;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
-use wire::version::FORMAT;
+use wire::version::{self, STAMP};
 use wire::{Epoch, Era, Position, ShardId, Slot};
 
 use crate::repository::{BACKUPS, LATEST, Repository, is_outage};
 use crate::segment::{Check, Reader, Segment, checksum};
 use crate::snapshot::DatabaseSnapshot;
 
-/// The first line of a manifest has this prefix, the [`FORMAT`] and the checksum of the JSON that
+/// The first line of a manifest has this prefix, the [`STAMP`] and the checksum of the JSON that
 /// follows. Records are positional, so changing one of them requires a new format.
 const PREFIX: &str = "hearth-backup-";
 pub(crate) const CHAIN_LENGTH_MAX: usize = 1_000;
@@ -161,7 +161,7 @@ impl Manifest {
 
     fn encode(&self) -> String {
         let json = serde_json::to_string(self).expect("plain data in memory always serializes");
-        format!("{PREFIX}{FORMAT} {}\n{json}", checksum(json.as_bytes()))
+        format!("{PREFIX}{STAMP} {}\n{json}", checksum(json.as_bytes()))
     }
 
     pub(crate) async fn write(&self, repository: &Repository) -> anyhow::Result<()> {
@@ -172,9 +172,9 @@ impl Manifest {
         check_format(bytes, repository, id)?;
         let (name, text) = (repository.describe(&key(id)), String::from_utf8_lossy(bytes));
         let (header, json) = text.split_once('\n').unwrap_or_default();
-        let (format, sum) = header.split_once(' ').unwrap_or_default();
+        let (_, sum) = header.split_once(' ').unwrap_or_default();
         ensure!(sum == checksum(json.as_bytes()), "{name} is damaged: checksum mismatch");
-        ensure!(format == format!("{PREFIX}{FORMAT}"), "{name} is damaged: invalid header");
+        ensure!(stamp_of(bytes).is_some(), "{name} is damaged: invalid header");
         let manifest: Self = serde_json::from_str(json).with_context(|| name.clone())?;
         let is_in_place = manifest.id == id && manifest.zone == repository.zone;
         ensure!(is_in_place, "{name} belongs to another backup");
@@ -191,19 +191,31 @@ pub(crate) fn key(id: &str) -> String {
     format!("{BACKUPS}/{id}/manifest")
 }
 
-/// Fails if a manifest names another format. A damaged one passes.
-fn check_format(manifest: &[u8], repository: &Repository, id: &str) -> anyhow::Result<()> {
+fn stamp_of(manifest: &[u8]) -> Option<u32> {
     let text = String::from_utf8_lossy(manifest);
-    let header = text.strip_prefix(PREFIX).and_then(|rest| rest.split_once(' '));
-    let Some(found) = header.and_then(|(number, _)| number.parse::<u32>().ok()) else {
-        return Ok(());
-    };
-    ensure!(
-        found == FORMAT,
-        "{} has format {found}, but this version reads format {FORMAT}. Use the version that \
-         wrote it for these backups, and another location for new ones",
-        repository.describe(&key(id))
-    );
+    text.strip_prefix(PREFIX)?.split_once(' ')?.0.parse().ok()
+}
+
+/// Fails if this release must not read a manifest. A damaged one passes.
+fn check_format(manifest: &[u8], repository: &Repository, id: &str) -> anyhow::Result<()> {
+    stamp_of(manifest).map_or(Ok(()), version::check).map_err(|reason| {
+        anyhow!(
+            "{} {reason}. Use the version that wrote it for these backups, and another location \
+             for new ones",
+            repository.describe(&key(id))
+        )
+    })
+}
+
+/// Fails if a later release wrote the newest backup. This one would then misread the decisions that
+/// the restore of an earlier backup must repeat.
+async fn check_newest(repository: &Repository) -> anyhow::Result<()> {
+    let Some(id) = repository.get(LATEST).await? else { return Ok(()) };
+    let id = id.escape_ascii().to_string();
+    let manifest = repository.get(&key(&id)).await?.unwrap_or_default();
+    if stamp_of(&manifest) > Some(STAMP) {
+        check_format(&manifest, repository, &id)?;
+    }
     Ok(())
 }
 
@@ -330,6 +342,9 @@ impl Backup {
         id: Option<&str>,
         check: Check,
     ) -> anyhow::Result<Self> {
+        if id.is_some() {
+            Box::pin(check_newest(repository)).await?;
+        }
         let backup = Self::read_chain(repository, id).await?;
         verify(repository, &backup.chain, check).await?;
         Ok(backup)

@@ -1,5 +1,5 @@
 //! Format markers in a bucket or a services directory: objects named `hearth.format`, which hold the
-//! [`FORMAT`] and the mesh ID, and are written before anything else.
+//! [stamp](wire::version) and the mesh ID, and are written before anything else.
 //!
 //! The services delete files that the store has no record of, overwrite audit pages and repeat the
 //! erasures of a ledger. Storage that another format or mesh has written must be rejected first.
@@ -11,7 +11,7 @@ use futures_util::TryStreamExt as _;
 use object_store::ObjectStoreExt as _;
 use topology::MeshId;
 use wire::command::Refusal;
-use wire::version::FORMAT;
+use wire::version::{self, STAMP, Unreadable};
 
 use crate::probe::describe;
 use crate::{Disk, Path, Storage, unavailable};
@@ -94,10 +94,8 @@ pub enum Access {
 /// The reason why storage cannot be used. None of its objects was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
-    #[error(
-        "{marker} has format {found}, but this version reads format {FORMAT}. {OTHER_FORMAT_FIX}"
-    )]
-    Other { marker: &'static str, found: u32 },
+    #[error("{marker} {reason}. {OTHER_FORMAT_FIX}")]
+    Other { marker: &'static str, reason: Unreadable },
     #[error(
         "it belongs to another mesh: {marker} has mesh ID {found}, but this mesh has {own}. Check \
          --data or [store] prefix, or give this mesh its own directories and buckets"
@@ -106,12 +104,12 @@ pub enum FormatError {
     #[error(
         "{key} exists without the format marker {marker}, so an older version may have written it. \
          {OTHER_FORMAT_FIX}. Only if this mesh wrote it, create the marker with the content \
-         {FORMAT}"
+         {STAMP}"
     )]
     Unmarked { marker: &'static str, key: Path },
     #[error(
         "the format marker {marker} is damaged. If this mesh wrote the data, replace its \
-         content with {FORMAT}"
+         content with {STAMP}"
     )]
     Damaged { marker: &'static str },
     #[error("{0}")]
@@ -122,8 +120,9 @@ pub enum FormatError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FormatMarker {
     Present,
-    /// An operator wrote the marker without a mesh ID. The first mesh that writes adds its own.
-    Unclaimed,
+    /// The marker has an earlier stamp, or an operator wrote it without a mesh ID. It is replaced
+    /// before the first write.
+    Outdated,
     /// No service has used the storage yet.
     Absent,
 }
@@ -156,7 +155,7 @@ impl Storage {
         let Some(key) = self.find_any(scope).await? else { return Ok(FormatMarker::Absent) };
         // Another node may have written the marker and that object since the first read.
         match self.read_marker(mesh_id, marker).await? {
-            state @ (FormatMarker::Present | FormatMarker::Unclaimed) => Ok(state),
+            state @ (FormatMarker::Present | FormatMarker::Outdated) => Ok(state),
             FormatMarker::Absent => Err(FormatError::Unmarked { marker, key }),
         }
     }
@@ -167,7 +166,7 @@ impl Storage {
             return Ok(());
         }
         let written =
-            self.objects.put(&scope.marker().into(), format!("{FORMAT} {mesh_id}\n").into()).await;
+            self.objects.put(&scope.marker().into(), format!("{STAMP} {mesh_id}\n").into()).await;
         written.map(drop).map_err(inaccessible("write"))
     }
 
@@ -208,12 +207,16 @@ impl Storage {
         };
         let content = String::from_utf8_lossy(&content);
         let mut words = content.split_whitespace();
-        match (words.next().unwrap_or_default().parse(), words.next().map(str::parse::<MeshId>)) {
-            (Ok(found), _) if found != FORMAT => Err(FormatError::Other { marker, found }),
-            (Ok(_), None) => Ok(FormatMarker::Unclaimed),
-            (Ok(_), Some(Ok(found))) if found == mesh_id => Ok(FormatMarker::Present),
-            (Ok(_), Some(Ok(found))) => Err(FormatError::OtherMesh { marker, found, own: mesh_id }),
-            (Err(_), _) | (_, Some(Err(_))) => Err(FormatError::Damaged { marker }),
+        let damaged = || FormatError::Damaged { marker };
+        let stamp = words.next().unwrap_or_default().parse().map_err(|_| damaged())?;
+        version::check(stamp).map_err(|reason| FormatError::Other { marker, reason })?;
+        match words.next().map(str::parse::<MeshId>) {
+            Some(Err(_)) => Err(damaged()),
+            Some(Ok(found)) if found != mesh_id => {
+                Err(FormatError::OtherMesh { marker, found, own: mesh_id })
+            }
+            Some(Ok(_)) if stamp == STAMP => Ok(FormatMarker::Present),
+            Some(Ok(_)) | None => Ok(FormatMarker::Outdated),
         }
     }
 
@@ -384,8 +387,8 @@ mod tests {
     #[tokio::test]
     async fn another_or_a_damaged_marker_is_never_replaced() {
         let (dir, storage) = directory(&[]).await;
-        let (marker, newer) = (dir.path().join("hearth.format"), (FORMAT + 1).to_string());
-        for (content, reason) in [("1", "format 1,"), (&newer, "has format"), ("", "damaged")] {
+        let (marker, newer) = (dir.path().join("hearth.format"), (STAMP + 1).to_string());
+        for (content, reason) in [("1", "format 1,"), (&newer, "needs Hearth"), ("", "damaged")] {
             fs::write(&marker, content).unwrap();
             let error = storage.ensure_format(OWN, Scope::Files).await.unwrap_err();
             assert!(error.to_string().contains(reason), "{error}");

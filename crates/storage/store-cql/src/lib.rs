@@ -331,7 +331,7 @@ impl Scylla {
     /// Cancel safe: a dropped future only leaves prepared statements in the servers' caches.
     ///
     /// # Errors
-    /// Fails if a zone has another format, or a keyspace, table or column is missing.
+    /// Fails if a zone has the schema of another release, or a keyspace, table or column is missing.
     pub async fn store(&self) -> Result<Arc<dyn Store>, OpenError> {
         let mut zones = Vec::new();
         for (zone, regions) in &self.options.zones {

@@ -12,8 +12,8 @@ use super::handle::{DELETED, Handle, TRIMMED, shard_key};
 use super::schema::{PURGE_COMMENT, TABLET_REPAIR, keyspaces, row_table_graces};
 
 const ROWS_PER_READ: usize = 256;
-/// Added to the timestamp of a trim's tombstone. Version 0.2.0 writes log rows with the server's
-/// time, and the tombstone must also cover its late writes. ScyllaDB rejects more than three days,
+/// Added to the timestamp of a trim's tombstone. Release 0.2.0 wrote log rows with the server's
+/// time, which may have been ahead. ScyllaDB rejects more than three days,
 /// which leaves one for the difference between the clocks.
 const TOMBSTONE_LEAD: Duration = Duration::from_secs(2 * 24 * 60 * 60);
 /// Part of ScyllaDB's REST API. The setting applies to the whole cluster.

@@ -27,8 +27,9 @@ use scylla::serialize::row::SerializeRow;
 use scylla::statement::{Consistency, Statement};
 use scylla::value::{CqlValue, Row};
 use wire::ZoneId;
+use wire::version::{self, Unreadable};
 
-use self::migrations::{MIGRATIONS, NEWEST, REQUIRED};
+use self::migrations::{MIGRATIONS, NEWEST};
 pub use self::region_change::RegionChange;
 use self::servers::Dialect;
 use self::tables::{ExistingTable, TABLES};
@@ -90,12 +91,16 @@ pub enum SchemaError {
         /// The cluster's error message.
         reason: String,
     },
-    /// The zone holds data in a format that this program cannot read. Nothing was changed.
+    /// The zone holds data that this program must not open. Nothing was changed.
+    #[error("zone {} {reason}. {OTHER_FORMAT_FIX}", zone.0)]
+    OtherFormat { zone: ZoneId, reason: UnusableSchema },
+    /// The zone has the schema of an earlier release. Nothing was changed.
     #[error(
-        "zone {} holds data of schema version {found}, but this program uses version {NEWEST}. {}",
-        zone.0, OTHER_FORMAT_FIX
+        "zone {} has the schema of an earlier release: stop all nodes of that release, and run \
+         `hearth admin schema apply`",
+        zone.0
     )]
-    OtherFormat { zone: ZoneId, found: i32 },
+    Outdated { zone: ZoneId },
     /// The cluster's servers or its existing schema do not fit the configuration.
     #[error(transparent)]
     Datacenters(SchemaIssue),
@@ -105,6 +110,15 @@ pub enum SchemaError {
         /// The query.
         statement: String,
     },
+}
+
+/// The reason why this program must not open a zone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UnusableSchema {
+    #[error(transparent)]
+    Stamp(Unreadable),
+    #[error("holds data of schema version {0}, but this program uses version {NEWEST}")]
+    Version(i32),
 }
 
 /// See [`Scylla::schema`](super::Scylla::schema).
@@ -180,8 +194,8 @@ impl Schema<'_> {
         let mut plan = Vec::new();
         for (zone, _) in &self.options.zones {
             let versions = self.versions(*zone).await?;
-            if let Some(found) = unsupported_version(&versions) {
-                return Err(SchemaError::OtherFormat { zone: *zone, found });
+            if let Err(reason) = check_versions(&versions) {
+                return Err(SchemaError::OtherFormat { zone: *zone, reason });
             }
             plan.extend(pending(steps(self.options, dialect, *zone), &versions));
         }
@@ -210,8 +224,8 @@ impl Schema<'_> {
                 versions => versions?,
             };
             zones.push(zone);
-            if let Some(found) = unsupported_version(&versions) {
-                let problem = format!("zone {} holds data of schema version {found}", zone.0);
+            if let Err(reason) = check_versions(&versions) {
+                let problem = format!("zone {} {reason}", zone.0);
                 return Ok(vec![SchemaIssue { problem, hint: OTHER_FORMAT_FIX.into() }]);
             }
         }
@@ -233,13 +247,17 @@ impl Schema<'_> {
         Ok(issues)
     }
 
-    /// Fails if the zone holds data of another format.
+    /// Fails if the zone has the schema of another release.
     pub(super) async fn check_format(&self, zone: ZoneId) -> Result<(), SchemaError> {
+        let is_outdated = |versions: &BTreeSet<i32>| versions.last().is_some_and(|it| *it < NEWEST);
         // One replica suffices, so that a store can be opened without a quorum.
-        match unsupported_version(&self.read_versions(zone, Consistency::One).await?) {
-            Some(found) => Err(SchemaError::OtherFormat { zone, found }),
-            None => Ok(()),
+        let versions = self.read_versions(zone, Consistency::One).await?;
+        check_versions(&versions).map_err(|reason| SchemaError::OtherFormat { zone, reason })?;
+        // That replica may have missed the migration.
+        if is_outdated(&versions) && is_outdated(&self.versions(zone).await?) {
+            return Err(SchemaError::Outdated { zone });
         }
+        Ok(())
     }
 
     async fn check_tables(
@@ -270,8 +288,8 @@ impl Schema<'_> {
         }
         let versions = self.versions(zone).await?;
 
-        if versions.last() < Some(&REQUIRED) {
-            let problem = format!("zone {} is not at version {REQUIRED} of the schema", zone.0);
+        if versions.last() < Some(&NEWEST) {
+            let problem = format!("zone {} is not at version {NEWEST} of the schema", zone.0);
             issues.push(missing(problem));
         }
         Ok(issues)
@@ -347,9 +365,15 @@ fn pending(mut steps: Vec<Step>, versions: &BTreeSet<i32>) -> Vec<Step> {
     steps
 }
 
-/// Returns the oldest recorded version if this program cannot use it.
-fn unsupported_version(versions: &BTreeSet<i32>) -> Option<i32> {
-    versions.first().copied().filter(|version| !(FIRST..=NEWEST).contains(version))
+/// Checks the rows of `schema_version`.
+fn check_versions(rows: &BTreeSet<i32>) -> Result<(), UnusableSchema> {
+    if let Some(stamp) = rows.range(..0).next() {
+        version::check(stamp.unsigned_abs()).map_err(UnusableSchema::Stamp)?;
+    }
+    match rows.range(0..).find(|version| !(FIRST..=NEWEST).contains(*version)) {
+        Some(&version) => Err(UnusableSchema::Version(version)),
+        None => Ok(()),
+    }
 }
 
 fn missing(problem: String) -> SchemaIssue {
@@ -418,21 +442,31 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_schema_is_accepted_unless_it_has_dropped_this_version() {
-        assert_eq!(unsupported_version(&BTreeSet::new()), None, "no schema yet");
-        assert_eq!(unsupported_version(&BTreeSet::from([NEWEST, NEWEST + 1])), None);
-        assert_eq!(unsupported_version(&BTreeSet::from([NEWEST + 1])), Some(NEWEST + 1));
-        assert_eq!(unsupported_version(&BTreeSet::from([1])), Some(1));
-        let refused = SchemaError::OtherFormat { zone: ZoneId(4), found: 1 }.to_string();
-        assert!(refused.starts_with("zone 4 holds data of schema version 1"), "{refused}");
+    fn a_zone_of_a_later_release_is_rejected_with_its_name() {
+        let stamp = version::STAMP.cast_signed();
+        for rows in [vec![], vec![FIRST], vec![-stamp, FIRST], vec![-stamp, FIRST, NEWEST]] {
+            assert_eq!(check_versions(&rows.into_iter().collect()), Ok(()));
+        }
+        let later = BTreeSet::from([-7_002_000, -stamp, FIRST, NEWEST, NEWEST + 1]);
+        let reason = check_versions(&later).unwrap_err();
+        let refused = SchemaError::OtherFormat { zone: ZoneId(4), reason }.to_string();
+        assert!(refused.starts_with("zone 4 needs Hearth 7.2.0 or later"), "{refused}");
+    }
+
+    #[test]
+    fn the_migrations_record_the_current_stamp() {
+        let steps = steps(&options(), SCYLLA, ZoneId(1));
+        let insert =
+            format!("INSERT INTO z_1.schema_version (version) VALUES (-{})", version::STAMP);
+        assert!(steps.iter().any(|step| step.statements.contains(&insert)), "append a migration");
     }
 
     #[test]
     fn no_version_of_an_older_format_is_accepted() {
         for oldest in 1..FIRST {
-            assert_eq!(unsupported_version(&(oldest..FIRST).collect()), Some(oldest));
+            let rows = (oldest..FIRST).collect();
+            assert_eq!(check_versions(&rows), Err(UnusableSchema::Version(oldest)));
         }
-        assert_eq!(unsupported_version(&BTreeSet::from([2, 3])), Some(2));
         assert_eq!(NEWEST / 100, FIRST / 100, "the next format starts at the next hundred");
     }
 
@@ -447,14 +481,15 @@ mod tests {
         };
         assert_eq!(pending_after(FIRST), ["a", "b"]);
         assert_eq!(pending_after(FIRST + 1), ["b"]);
-        assert!(pending_after(FIRST + 3).is_empty(), "a rollback repeats nothing");
+        assert!(pending_after(FIRST + 2).is_empty());
     }
 
     #[test]
     fn every_statement_is_idempotent_and_every_table_has_a_fixed_speculative_retry() {
         for step in steps(&options(), Dialect::Cassandra, ZoneId(1)) {
             for statement in step.statements {
-                assert!(statement.contains(" IF NOT EXISTS "), "{statement}");
+                let is_insert = statement.starts_with("INSERT ");
+                assert!(is_insert || statement.contains(" IF NOT EXISTS "), "{statement}");
                 let is_exempt = ["KEYSPACE", "schema_version"];
                 let is_exempt = is_exempt.iter().any(|word| statement.contains(word));
                 assert_eq!(statement.contains("speculative_retry"), !is_exempt, "{statement}");

@@ -198,7 +198,8 @@ impl From<SchemaError> for OpenFailure {
         match error {
             SchemaError::Forbidden { .. }
             | SchemaError::Rejected { .. }
-            | SchemaError::OtherFormat { .. } => Self::Permanent(error.into()),
+            | SchemaError::OtherFormat { .. }
+            | SchemaError::Outdated { .. } => Self::Permanent(error.into()),
             SchemaError::Cluster { .. }
             | SchemaError::Datacenters(_)
             | SchemaError::UnexpectedResult { .. } => Self::Unavailable(error.into()),

@@ -3,9 +3,8 @@
 //! Every statement is idempotent, and a version is recorded in `schema_version` after all of its
 //! statements. The next run therefore completes an interrupted one, and there is no lock to clear.
 //!
-//! A migration must leave the schema usable by the previous release, which ignores versions that it
-//! does not know. One that removes something may follow a release later. It deletes the rows of the
-//! versions that it breaks, and programs that know no later version then reject the zone.
+//! The table also has the zone's [stamps](wire::version), as negative numbers, because releases
+//! 0.2.0 and 0.3.0 reject a zone by its lowest row.
 
 use scylla::statement::Statement;
 use wire::ZoneId;
@@ -17,14 +16,17 @@ use crate::routing::only;
 pub(super) type Migration = fn(&ScyllaOptions, Dialect, ZoneId) -> Vec<String>;
 
 /// The versions after [`FIRST`], in order. Only append to this list.
-pub(super) const MIGRATIONS: &[Migration] = &[];
+pub(super) const MIGRATIONS: &[Migration] = &[stamp::<4_000>];
 
 pub(super) const NEWEST: i32 = FIRST + MIGRATIONS.len() as i32;
-/// The version without which nodes do not start.
-pub(super) const REQUIRED: i32 = FIRST;
 
 /// A table that a concurrent run has just created is briefly unknown to some of its replicas.
 const ATTEMPTS: u32 = 5;
+
+fn stamp<const STAMP: u32>(options: &ScyllaOptions, _: Dialect, zone: ZoneId) -> Vec<String> {
+    let (_, z) = keyspaces(options, zone);
+    vec![format!("INSERT INTO {z}.schema_version (version) VALUES (-{STAMP})")]
+}
 
 pub(super) fn steps(
     migrations: &[Migration],

@@ -1,17 +1,15 @@
-//! The format version of a region's directory: a number in the file `format`, which is written
-//! before anything else.
-//!
-//! Directories with another version than [`FORMAT`] are rejected. Format 1 had no such file.
+//! The [stamp](wire::version) of a region's directory: a number in the file `format`, which is
+//! written before anything else. Format 1 had no such file.
 //!
 //! The number is stored twice, which distinguishes damage from another version. A damaged file is
-//! replaced if the high-water file is intact, because its checksum covers the version.
+//! replaced if the high-water file is intact, because its checksum covers the format.
 
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use wire::version::FORMAT;
+use wire::version::{self, STAMP, Unreadable};
 
 use super::files::HIGH_WATER;
 use super::highwater::{HighWaterFile, HighWaterRead};
@@ -29,7 +27,7 @@ enum FormatFile {
 /// it cannot read, which either is no replica or fails when the replica is opened.
 ///
 /// # Errors
-/// Returns [`OpenError::OtherFormat`] if a replica has another format.
+/// Returns [`OpenError::OtherFormat`] if this release must not open a replica.
 pub fn check_format(data_dir: &Path) -> Result<(), OpenError> {
     let Ok(entries) = fs::read_dir(data_dir) else { return Ok(()) };
     for entry in entries.flatten() {
@@ -39,35 +37,41 @@ pub fn check_format(data_dir: &Path) -> Result<(), OpenError> {
             Ok(FormatFile::Missing) if dir.join(HIGH_WATER).is_file() => UNVERSIONED,
             Ok(FormatFile::Missing | FormatFile::Damaged) | Err(_) => continue,
         };
-        if found != FORMAT {
+        if let Err(reason) = version::check(found) {
             let name = entry.file_name().to_string_lossy().into_owned();
-            return Err(OpenError::OtherFormat { name, dir, found, supported: FORMAT });
+            return Err(OpenError::OtherFormat { name, dir, reason });
         }
     }
     Ok(())
 }
 
-/// Checks that the directory has the current format, and writes the format file if the directory
-/// has no data yet or the file is damaged. Returns the version found if it differs.
-pub(super) fn check(dir: &Path, has_data: bool) -> io::Result<Option<u32>> {
-    let path = dir.join("format");
-    let mark = || HighWaterFile::read(&dir.join(HIGH_WATER));
+/// Returns the reason why this release must not open a directory that has data. Replaces a damaged
+/// file.
+pub(super) fn check(dir: &Path) -> io::Result<Option<Unreadable>> {
     let found = match read(dir)? {
         FormatFile::Intact(found) => found,
-        FormatFile::Missing if has_data => UNVERSIONED,
-        FormatFile::Damaged if has_data && !matches!(mark()?, HighWaterRead::Mark(_)) => {
-            return Err(io::Error::other(format!(
-                "{} is damaged: copy it from another region, or replace it with the line \
-                 `{FORMAT}` if this version wrote the directory",
-                path.display()
-            )));
-        }
-        FormatFile::Missing | FormatFile::Damaged => {
-            write_number(dir, &path, format!("{FORMAT}\n{FORMAT}"))?;
-            FORMAT
+        FormatFile::Missing => UNVERSIONED,
+        FormatFile::Damaged => {
+            if !matches!(HighWaterFile::read(&dir.join(HIGH_WATER))?, HighWaterRead::Mark(_)) {
+                return Err(io::Error::other(format!(
+                    "{} is damaged: copy it from another region, or replace it with the line \
+                     `{STAMP}` if this version wrote the directory",
+                    dir.join("format").display()
+                )));
+            }
+            stamp(dir)?;
+            STAMP
         }
     };
-    Ok(Some(found).filter(|found| *found != FORMAT))
+    Ok(version::check(found).err())
+}
+
+/// Makes older releases reject the directory. A stamp is never lowered.
+pub(super) fn stamp(dir: &Path) -> io::Result<()> {
+    if matches!(read(dir)?, FormatFile::Intact(found) if found >= STAMP) {
+        return Ok(());
+    }
+    write_number(dir, &dir.join("format"), format!("{STAMP}\n{STAMP}"))
 }
 
 fn read(dir: &Path) -> io::Result<FormatFile> {
@@ -107,16 +111,13 @@ mod tests {
     #[test]
     fn a_new_directory_gets_the_current_format_and_other_formats_are_reported() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(
-            check(dir.path(), true).unwrap(),
-            Some(1),
-            "data without a format file is format 1"
-        );
-        assert_eq!(check(dir.path(), false).unwrap(), None);
-        assert_eq!(check(dir.path(), true).unwrap(), None);
-        fs::write(dir.path().join("format"), "2\n").unwrap();
-        assert_eq!(check(dir.path(), true).unwrap(), Some(2));
+        assert_eq!(check(dir.path()).unwrap(), Some(Unreadable::OtherFormat(UNVERSIONED)));
+        stamp(dir.path()).unwrap();
+        assert_eq!(check(dir.path()).unwrap(), None);
+        fs::write(dir.path().join("format"), format!("{}\n", STAMP + 1)).unwrap();
+        stamp(dir.path()).unwrap();
+        assert_eq!(check(dir.path()).unwrap(), Some(Unreadable::Later(STAMP + 1)));
         fs::write(dir.path().join("format"), "x").unwrap();
-        assert!(check(dir.path(), true).is_err());
+        assert!(check(dir.path()).is_err());
     }
 }

@@ -3,9 +3,6 @@
 //!
 //! The file `migrations` counts the completed ones. It is replaced after each, so a crash repeats
 //! at most one. A migration must therefore be idempotent, and durable when it returns.
-//!
-//! A migration only adds data, so that the previous release can still open the replica. That
-//! release keeps the count, and readers must tolerate the rows that it writes after a rollback.
 
 use std::io;
 use std::path::Path;
@@ -45,12 +42,12 @@ mod tests {
     }
 
     #[test]
-    fn only_an_interrupted_migration_is_repeated_even_after_a_rollback() {
+    fn only_an_interrupted_migration_is_repeated() {
         let (dir, calls) = (tempfile::tempdir().unwrap(), Calls::default());
         let all: [Migration<Calls>; 3] = [migration::<1>, migration::<2>, migration::<3>];
         run(dir.path(), &calls, &all).unwrap_err();
-        for known in [3, 1, 3] {
-            run(dir.path(), &calls, &all[..known]).unwrap();
+        for _ in 0..2 {
+            run(dir.path(), &calls, &all).unwrap();
         }
         assert_eq!(calls.into_inner(), [1, 2, 2, 3]);
     }

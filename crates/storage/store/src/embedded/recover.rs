@@ -63,15 +63,10 @@ impl Recovery<'_> {
     /// Assesses the replica's files without modifying them.
     pub(super) fn assess(&self, lineage: &Lineage) -> Result<Assessment, OpenError> {
         let has_data = self.files.store().exists() || self.files.highwater().exists();
-        let other = if has_data { format::check(&self.files.dir, true) } else { Ok(None) };
-        if let Some(found) = other.map_err(self.io("reading the format version"))? {
+        let other = if has_data { format::check(&self.files.dir) } else { Ok(None) };
+        if let Some(reason) = other.map_err(self.io("reading the format version"))? {
             let (name, dir) = (self.name.to_owned(), self.files.dir.clone());
-            return Err(OpenError::OtherFormat {
-                name,
-                dir,
-                found,
-                supported: wire::version::FORMAT,
-            });
+            return Err(OpenError::OtherFormat { name, dir, reason });
         }
         for (mark, dir) in
             [(&lineage.own, self.files.dir.clone()), (&lineage.label, self.files.store())]
@@ -93,7 +88,7 @@ impl Recovery<'_> {
     /// Creates the directory if necessary, and durably writes `mark`.
     pub(super) fn open_highwater(&self, mark: HighWaterMark) -> io::Result<HighWaterFile> {
         create_private_dir(&self.files.dir)?;
-        format::check(&self.files.dir, false)?;
+        format::stamp(&self.files.dir)?;
         HighWaterFile::open(&self.files.highwater(), &self.files.witness, mark)
     }
 

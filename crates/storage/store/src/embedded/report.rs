@@ -173,11 +173,10 @@ pub enum OpenError {
         /// Description of the directory's owner.
         origin: String,
     },
-    /// The data was written by a version of Hearth with a different storage format.
+    /// The data was written by a later release, or in another format.
     #[error(
-        "region {name}: {} has format {found}, but this version reads format {supported}. Nothing \
-         was changed. Fix: open it with the version that wrote it, or start without its data in a \
-         new directory with --data DIR",
+        "region {name}: {} {reason}. Nothing was changed. Fix: open it with the version that wrote \
+         it, or start without its data in a new directory with --data DIR",
         dir.display()
     )]
     OtherFormat {
@@ -185,10 +184,8 @@ pub enum OpenError {
         name: String,
         /// The region's directory.
         dir: PathBuf,
-        /// The format of the directory.
-        found: u32,
-        /// The only format that this version reads.
-        supported: u32,
+        /// What the directory needs.
+        reason: wire::version::Unreadable,
     },
     /// An I/O operation failed.
     #[error("region {name}: {detail}: {source}")]

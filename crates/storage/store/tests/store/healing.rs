@@ -319,7 +319,7 @@ async fn a_changed_digit_of_the_format_file_is_corrected() {
     let dir = create_filled(&[SOLE_REGION]).await;
     let file = dir.path().join("one/format");
     let original = std::fs::read(&file).unwrap();
-    flip_bits(&file, &wire::version::FORMAT.to_string(), 1);
+    flip_bits(&file, &wire::version::STAMP.to_string(), 1);
     let (embedded, _) = Embedded::open(options(dir.path())).unwrap();
     assert_eq!(slots(&embedded.store(RegionId(1)), SOLE_REGION).await.len(), 50);
     assert_eq!(std::fs::read(file).unwrap(), original);
