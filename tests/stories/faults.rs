@@ -213,6 +213,8 @@ async fn a_degraded_link_loses_no_message_and_its_loss_is_exported() {
     let degrade =
         |loss| mesh.run_ok(&["region", "degrade", &regions[0], &regions[1], "--loss", loss]);
     assert!(degrade("0.05").contains("5 % packet loss"));
+    let status = mesh.run_ok(&["region", "status", &regions[0]]);
+    assert!(status.contains(&format!("5 % packet loss to {}", regions[1])), "{status}");
     let series = format!("hearth_mesh_loss_ratio{{to=\"{}\"}}", regions[1]);
     let deadline = Instant::now() + Duration::from_secs(60);
     while http::series(&mesh.admin(&regions[0])).await[&series] == 0.0 {
@@ -222,6 +224,31 @@ async fn a_degraded_link_loses_no_message_and_its_loss_is_exported() {
     }
     assert!(!degrade("0").contains("loss"));
     sender.check().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_lists_every_shard_and_shows_a_region_that_is_cut_off() {
+    let mesh = Mesh::in_world(&hearth_stories::mesh::small_world());
+    let shards = || {
+        let mut names = std::collections::BTreeSet::new();
+        for region in mesh.statuses() {
+            let owned = region["shards"].as_array().unwrap().iter().map(|it| &it["shard"]);
+            let unowned = region["unowned_shards"].as_array().into_iter().flatten();
+            names.extend(owned.chain(unowned).map(Value::to_string));
+        }
+        names
+    };
+    let all = shards();
+    for verb in ["drain", "kill", "restore"] {
+        mesh.run_ok(&["region", verb, "ap-south"]);
+        assert_eq!(shards(), all, "after the {verb}");
+    }
+    for other in ["eu-west", "us-east"] {
+        mesh.run_ok(&["link", "cut", "ap-south", other]);
+    }
+    let status = mesh.run_ok(&["region", "status"]);
+    assert!(status.contains("ap-south      isolated"), "{status}");
+    assert!(status.contains("us-east       up"), "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -33,6 +33,8 @@ pub mod out;
 pub mod runtime;
 pub mod text;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The state of a region.
@@ -66,6 +68,10 @@ pub struct RegionStatus {
     /// The region's name in the world file.
     pub name: String,
     pub state: RegionState,
+    /// Its state in the console, which also tells whether a running region can serve: `up`,
+    /// `degraded`, `no-quorum` or `isolated`.
+    #[serde(default)]
+    pub health: String,
     /// The names of the zones that it belongs to.
     pub zones: Vec<String>,
     /// Its running nodes. Empty while the region is killed.
@@ -75,12 +81,18 @@ pub struct RegionStatus {
     pub killed_nodes: Vec<String>,
     /// The shards that its cores currently own.
     pub shards: Vec<ShardStatus>,
+    /// The shards with this home that no core owns, such as those that are changing owner.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unowned_shards: Vec<String>,
     /// Its replica of the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<ReplicaStatus>,
     /// The names of the regions to which its direct link is cut.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_from: Vec<String>,
+    /// The simulated packet loss on its direct links, as a fraction by the other region's name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub loss_to: BTreeMap<String, f64>,
     /// The quorum of each of its zones.
     #[serde(default)]
     pub quorums: Vec<ZoneQuorum>,

@@ -253,7 +253,7 @@ async fn change_link(ends: &LinkEnds, verb: &str) -> anyhow::Result<()> {
     } else {
         let mut state = if link.cut { "cut" } else { "connected" }.to_owned();
         if link.loss > 0.0 {
-            state += &format!(", {} % packet loss", (link.loss * 100.0) as f32);
+            state += &format!(", {}", packet_loss(link.loss));
         }
         out::line(format_args!("{} - {}: {state}", link.a, link.b))?;
         warnings(&link.quorums).iter().try_for_each(out::line)?;
@@ -400,16 +400,27 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
         if !region.cut_from.is_empty() {
             lines.push(format!("{:<14}links cut: {}", "", region.cut_from.join(", ")));
         }
+        for (other, loss) in &region.loss_to {
+            lines.push(format!("{:<14}{} to {other}", "", packet_loss(*loss)));
+        }
+        if !region.unowned_shards.is_empty() {
+            let shards = out::pluralize(region.unowned_shards.len(), "shard");
+            lines.push(format!("{:<14}without an owner: {shards} with this home", ""));
+        }
     }
     lines.extend(warnings(regions.iter().flat_map(|region| &region.quorums)));
     lines
 }
 
+fn packet_loss(fraction: f64) -> String {
+    format!("{} % packet loss", (fraction * 100.0) as f32)
+}
+
 fn state(region: &RegionStatus) -> String {
-    if region.state == RegionState::Up && region.quorums.iter().any(|it| it.state == "lost") {
-        return "no quorum".to_owned();
+    match (region.state, region.health.as_str()) {
+        (RegionState::Up, health @ ("no-quorum" | "isolated")) => health.replace('-', " "),
+        (state, _) => state.to_string(),
     }
-    region.state.to_string()
 }
 
 /// Returns one line for each zone whose quorum is not healthy.
@@ -447,6 +458,9 @@ mod tests {
             shards: vec![shard(0, 4), shard(1, 7)],
             store: None,
             cut_from: vec!["ap-south".into()],
+            loss_to: Default::default(),
+            health: "up".into(),
+            unowned_shards: Vec::new(),
             quorums: Vec::new(),
         };
         let full = ReplicaStatus {
@@ -461,11 +475,13 @@ mod tests {
             nodes: vec![],
             shards: vec![],
             store: Some(full),
+            unowned_shards: vec!["z1-r2-region-0".into()],
             cut_from: Vec::new(),
             ..up.clone()
         };
         let lines = table(&[up, killed]);
-        assert_eq!(lines.len(), 7);
+        assert_eq!(lines.len(), 8);
+        assert!(lines[7].ends_with("without an owner: 1 shard with this home"), "{lines:?}");
         assert!(lines[4].ends_with("links cut: ap-south"), "{lines:?}");
         assert!(lines[6].ends_with("store: the disk is full"), "{lines:?}");
         assert!(

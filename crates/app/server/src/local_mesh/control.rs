@@ -1,6 +1,7 @@
 //! The routes that `hearth up` adds to the [`ControlPlane`]: the drills, and the commands that need
 //! its embedded store. See [`control_api`] for the requests.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use admin::command::Problem;
@@ -45,8 +46,7 @@ pub(super) fn router(mesh: Arc<LocalWorld>, console: Arc<Console>, token: String
 }
 
 async fn regions(State((mesh, console)): Shared) -> Json<Vec<RegionStatus>> {
-    let quorums = quorums(&console).await;
-    Json(mesh.regions.iter().map(|region| status(region, &quorums)).collect())
+    Json(statuses(&mesh, &console).await)
 }
 
 async fn quorums(console: &Console) -> Vec<ZoneQuorum> {
@@ -59,9 +59,26 @@ async fn quorums(console: &Console) -> Vec<ZoneQuorum> {
     quorums.collect()
 }
 
-fn status(region: &Region, quorums: &[ZoneQuorum]) -> RegionStatus {
-    let own = quorums.iter().filter(|quorum| region.info.zones.contains(&quorum.zone));
-    RegionStatus { quorums: own.cloned().collect(), ..region.status() }
+/// Returns the status of each region, in the order of the world.
+async fn statuses(mesh: &LocalWorld, console: &Console) -> Vec<RegionStatus> {
+    let (quorums, health) = (quorums(console).await, console.region_states().await);
+    let mut statuses: Vec<_> = mesh.regions.iter().map(|region| region.status()).collect();
+    let owned = statuses.iter().flat_map(|status| &status.shards);
+    let owned: BTreeSet<String> = owned.map(|it| it.shard.clone()).collect();
+    let shards = mesh.resources.world.all_shards();
+    for (region, status) in mesh.regions.iter().zip(&mut statuses) {
+        let own = quorums.iter().filter(|quorum| region.info.zones.contains(&quorum.zone));
+        let homed = shards.iter().filter(|it| it.home == region.id).map(ToString::to_string);
+        status.quorums = own.cloned().collect();
+        status.health = health.get(&region.id).copied().unwrap_or_default().to_owned();
+        status.unowned_shards = homed.filter(|shard| !owned.contains(shard)).collect();
+    }
+    statuses
+}
+
+async fn status(mesh: &LocalWorld, console: &Console, region: &Region) -> RegionStatus {
+    let mut statuses = statuses(mesh, console).await.into_iter();
+    statuses.find(|it| it.name == region.info.name).expect("every region has a status")
 }
 
 async fn change_region(
@@ -82,7 +99,7 @@ async fn change_region(
         }
     };
     CommandLine(Arc::clone(&console)).execute(&command).await.map_err(Problem::conflict)?;
-    Ok(Json(status(&region, &quorums(&console).await)))
+    Ok(Json(status(&mesh, &console, &region).await))
 }
 
 async fn change_node(
@@ -104,7 +121,7 @@ async fn change_node(
         }
     };
     CommandLine(Arc::clone(&console)).execute(&command).await.map_err(Problem::conflict)?;
-    Ok(Json(status(&region, &quorums(&console).await)))
+    Ok(Json(status(&mesh, &console, &region).await))
 }
 
 async fn change_link(

@@ -351,12 +351,13 @@ impl Region {
         status
     }
 
-    /// Returns the status without the quorums, which depend on the other regions.
+    /// Returns the status without the parts that depend on the other regions.
     pub(super) fn status(&self) -> RegionStatus {
         let inner = self.inner();
         let conditions = &self.resources.conditions;
         let others = self.resources.world.regions.iter();
-        let cut = others.filter(|other| conditions.link(self.id.0, other.id.0).cut);
+        let links = others.map(|it| (it.name.to_string(), conditions.link(self.id.0, it.id.0)));
+        let lossy = links.clone().filter(|(_, link)| link.loss > 0.0);
         let mut status = RegionStatus {
             name: self.info.name.clone(),
             state: inner.state,
@@ -365,7 +366,10 @@ impl Region {
             shards: Vec::new(),
             store: replica::status(&self.resources.store, self.id),
             killed_nodes: Vec::new(),
-            cut_from: cut.map(|other| other.name.to_string()).collect(),
+            cut_from: links.filter(|(_, link)| link.cut).map(|(name, _)| name).collect(),
+            loss_to: lossy.map(|(name, link)| (name, link.loss)).collect(),
+            health: String::new(),
+            unowned_shards: Vec::new(),
             quorums: Vec::new(),
         };
         for RunningNode { node, .. } in &inner.nodes {

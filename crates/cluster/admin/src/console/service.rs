@@ -159,6 +159,13 @@ impl Console {
         self.reports().await.quorums.clone()
     }
 
+    /// Returns the state of every region.
+    pub async fn region_states(&self) -> BTreeMap<wire::RegionId, &'static str> {
+        let (world, node_reports) = (&self.options.world, self.reports().await);
+        let view = View::new(world, &node_reports);
+        world.regions.iter().map(|region| (region.id, view.region_state(region.id))).collect()
+    }
+
     /// Makes the next request collect new reports.
     pub(super) async fn expire_reports(&self) {
         *self.collected_at.lock().await = None;

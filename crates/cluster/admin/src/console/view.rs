@@ -108,7 +108,7 @@ impl<'a> View<'a> {
         })
     }
 
-    fn region_state(&self, region: RegionId) -> &'static str {
+    pub(super) fn region_state(&self, region: RegionId) -> &'static str {
         let in_region = self.node_reports.nodes.iter().filter(|(node, _)| node.region == region);
         let nodes = || in_region.clone().map(|(_, record)| record.latest.as_ref());
         if nodes().next().is_none() {
