@@ -12,6 +12,9 @@
 #   CONTAINER       the database's container in Kubernetes. If set, each SERVER is a pod, given as
 #                   NAMESPACE/POD or NAMESPACE/POD/CONTEXT, and kubectl replaces ON_SERVER and RESTART
 #   WAIT_SECONDS    the time that a server may need to restart [900]
+#   COMPACTION_SECONDS
+#                   on ScyllaDB, the time within which all servers must compact. The script first
+#                   waits as long, so that no deletion that the repair misses can expire [3600]
 set -euo pipefail
 
 fail() {
@@ -26,6 +29,11 @@ fi
 zone=$1
 servers=("${@:2}")
 read -ra remote <<<"${ON_SERVER:-ssh -o BatchMode=yes}"
+compaction_seconds=${COMPACTION_SECONDS:-3600}
+# Covers the difference between the clocks, and the time to restore the settings.
+margin_seconds=300
+# The command that limits the time of a remote call, if any.
+limit=()
 
 purge() {
     "${HEARTH:-hearth}" admin purge --zone "$zone" --admin "$ADMIN_URL" --token-file "$TOKEN_FILE" "$@"
@@ -34,7 +42,7 @@ purge() {
 kubectl_on() { # SERVER VERB ARGUMENT...
     local namespace pod context
     IFS=/ read -r namespace pod context <<<"$1"
-    kubectl "$2" ${context:+--context "$context"} --namespace "$namespace" "pod/$pod" "${@:3}"
+    "${limit[@]}" kubectl "$2" ${context:+--context "$context"} --namespace "$namespace" "pod/$pod" "${@:3}"
 }
 
 on() { # SERVER COMMAND
@@ -42,7 +50,7 @@ on() { # SERVER COMMAND
     if [ -n "${CONTAINER:-}" ]; then
         kubectl_on "$1" exec --container "$CONTAINER" -- sh -c "$2"
     else
-        "${remote[@]}" "$1" "$2" </dev/null
+        "${limit[@]}" "${remote[@]}" "$1" "$2" </dev/null
     fi
 }
 
@@ -52,6 +60,18 @@ restart() { # SERVER
     else
         on "$1" "${RESTART:-sudo systemctl restart $unit}"
     fi
+}
+
+# Like `on`, but fails at the time `compacted_by` if that is set.
+in_time() { # SERVER COMMAND
+    local limit=()
+    if [ -n "${compacted_by:-}" ]; then
+        limit=(timeout $((compacted_by > SECONDS ? compacted_by - SECONDS : 1)))
+    fi
+    on "$@" || {
+        [ $? != 124 ] || echo "purge-cql: repeat it with more COMPACTION_SECONDS" >&2
+        return 1
+    }
 }
 
 on_any() { # COMMAND
@@ -92,7 +112,7 @@ accepts_clients() { # SERVER
 }
 
 restore_settings() {
-    local command
+    local command limit=()
     for command in "${commands[@]}"; do
         if [[ $command =~ gc_grace_seconds\ =\ [0-9]|enabled=true ]]; then
             on_any "$command" || echo "purge-cql: you must still run: $command" >&2
@@ -103,7 +123,7 @@ restore_settings() {
 # On CQL this exits with 1, and prints commands only if every other step has succeeded.
 output=$(purge) || true
 run=$(sed -n 's/^#.* --run //p' <<<"$output")
-mapfile -t commands < <(grep -E '^(nodetool|cqlsh|curl) ' <<<"$output")
+mapfile -t commands < <(grep -E '^(nodetool|cqlsh|curl|sleep) ' <<<"$output")
 [ ${#commands[@]} != 0 ] || fail "the purge did not reach the compaction"
 keyspace=$(printf '%s\n' "${commands[@]}" | awk '/^nodetool compact / { print $NF }')
 if [[ $output == *'nodetool cluster'* ]]; then
@@ -125,11 +145,18 @@ sees_exactly_the_servers "${servers[0]}" ||
 
 trap restore_settings EXIT
 for command in "${commands[@]}"; do
-    if [[ $command =~ ^(cqlsh|curl|nodetool\ cluster) ]]; then
+    if [[ $command == sleep* ]]; then
+        echo "waiting for $((compaction_seconds + margin_seconds)) s before the repair" >&2
+        sleep $((compaction_seconds + margin_seconds))
+    elif [[ $command =~ ^(cqlsh|curl|nodetool\ cluster) ]]; then
+        # The first of these lowers a grace period, from when on later tombstones expire.
+        if [[ $command == cqlsh* && $unit == scylla-server ]]; then
+            : "${compacted_by:=$((SECONDS + compaction_seconds))}"
+        fi
         on_any "$command" || fail "no server could run: $command"
     else
         for server in "${servers[@]}"; do
-            on "$server" "$command" || fail "$server could not run: $command"
+            in_time "$server" "$command" || fail "$server could not run: $command"
         done
     fi
 done

@@ -114,7 +114,13 @@ fn commands(options: &ScyllaOptions, request: &Purge, is_scylladb: bool) -> Vec<
     // Later tombstones keep their grace period, because the repair may have missed them.
     let age = format!("$(( $(date +%s) - {} ))", request.now_ms / 1000);
     let mut lines = if is_scylladb {
+        // ScyllaDB drops a tombstone without checking the files that are not repaired, so all that
+        // it drops must precede the repair. Its cutoff advances from the `ALTER TABLE` on.
         vec![
+            "# Once: wait for longer than it will take to compact all servers. If they need more \
+             than an hour, restore the settings at that time, and repeat with a longer wait."
+                .to_owned(),
+            "sleep 3900".to_owned(),
             "# Once: spread the deletions to all replicas.".to_owned(),
             format!("{TABLET_REPAIR} {z}"),
             "# Once: keep uncompacted tablets from moving to a compacted server.".to_owned(),
@@ -157,9 +163,9 @@ mod tests {
     fn scylladb_repairs_all_files_and_ignores_memtables_when_it_drops_tombstones() {
         let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
         let mut lines = commands(&options, &Purge::new(ZoneId(1), vec![], true, 0), true);
-        lines.retain(|line| line.starts_with("nodetool"));
+        lines.retain(|line| line.starts_with("nodetool") || line.starts_with("sleep"));
         let repair = "nodetool cluster repair --incremental-mode full z_1";
         let compact = "nodetool compact --consider-only-existing-data true z_1";
-        assert_eq!(lines, [repair, "nodetool flush z_1", compact]);
+        assert_eq!(lines, ["sleep 3900", repair, "nodetool flush z_1", compact]);
     }
 }

@@ -121,3 +121,41 @@ async fn the_purge_script_attests_an_erasure_only_after_every_step_has_succeeded
     assert!(http::counter(&core.admin(), METRIC).await > first_start);
     succeeds(&["backup", "create", "--to", "backups"]);
 }
+
+/// Stands in for `hearth`, `sleep` and a ScyllaDB server, and logs their calls.
+const SCYLLADB: &str = r#"#!/usr/bin/env bash
+echo "${0##*/} $*" >>calls
+case "${0##*/} $*" in
+hearth*--compacted*) ;;
+hearth*) printf '%s\n' '# confirm with --run 7' 'sleep 3900' 'nodetool cluster repair z_1' \
+    'cqlsh gc_grace_seconds = $age' 'nodetool compact z_1' 'cqlsh gc_grace_seconds = 9' ;;
+*info) echo 'ID : 00000000-0000-0000-0000-000000000000' ;;
+*statusbinary) echo running ;;
+*status*) echo 'UN db 100% 00000000-0000-0000-0000-000000000000' ;;
+*compact*) [ "$COMPACTION_SECONDS" != 1 ] || exec tail -f /dev/null ;;
+esac
+"#;
+
+#[test]
+fn on_scylladb_the_compaction_must_end_within_the_time_that_the_script_has_waited() {
+    for (limit, is_in_time) in [(600, true), (1, false)] {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["hearth", "sleep", "server"] {
+            let mut install = Command::new("sh");
+            install.args(["-c", "printf %s \"$0\" >$1 && chmod +x $1", SCYLLADB, name]);
+            assert!(install.current_dir(&dir).status().unwrap().success());
+        }
+        let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").unwrap());
+        let mut script =
+            Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/purge-cql.sh"));
+        script.args([ZONE, "db"]).current_dir(&dir).env("PATH", path).env("HEARTH", "hearth");
+        script.envs([("ON_SERVER", "server"), ("ADMIN_URL", "unused"), ("TOKEN_FILE", "unused")]);
+        let output = script.env("COMPACTION_SECONDS", limit.to_string()).output().unwrap();
+        assert_eq!(output.status.success(), is_in_time, "{output:?}");
+
+        let calls = fs::read_to_string(dir.path().join("calls")).unwrap();
+        let steps = [&format!("sleep {}", limit + 300), "repair", "compact z_1", "seconds = 9"];
+        assert!(steps.map(|step| calls.find(step).expect(step)).is_sorted(), "{calls}");
+        assert_eq!(calls.contains("--compacted"), is_in_time, "{calls}");
+    }
+}
