@@ -12,6 +12,7 @@
 //!
 //! The whole plan is validated before anything is written.
 
+mod checks;
 mod database;
 mod layout;
 mod nodes;

@@ -36,7 +36,7 @@ pub mod origins;
 mod outages;
 mod peers;
 mod proxies;
-mod redis;
+pub(crate) mod redis;
 pub(crate) mod region_change;
 mod reload;
 mod reports;

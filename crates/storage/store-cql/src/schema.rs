@@ -32,6 +32,7 @@ use wire::version::{self, Unreadable};
 use self::migrations::{MIGRATIONS, NEWEST};
 pub use self::region_change::RegionChange;
 use self::servers::Dialect;
+pub use self::servers::check_setting;
 use self::tables::{ExistingTable, TABLES};
 pub(super) use self::tables::{PURGE_COMMENT, row_table_graces};
 use super::call::rejection_reason;

@@ -8,6 +8,7 @@ use config::{ConfigError, ConfigErrors, Field, Kind, Located, Section as _, leav
 use toml::Value;
 use topology::{Addresses, Jwks};
 
+use super::checks::{self, Listener};
 use super::database::{self, Cluster};
 use super::output::Output;
 use super::plan::{Host, Plan, Role, Settings};
@@ -48,12 +49,17 @@ pub(super) fn add(plan: &Plan, cluster: &Cluster<'_>, output: &mut Output) -> Ve
         for (name, unit) in UNITS.iter().filter(|_| !roles.is_empty()).chain(worker_units) {
             output.add(host.path(&format!("systemd/{name}")), *unit);
         }
+        if host.has(Role::Database) {
+            errors.extend(checks::database(plan, host));
+        }
+        let mut listeners = Vec::new();
         for (index, role) in (0..).zip(roles) {
             let mut node = Node { plan, host, role, index, output, errors: &mut errors };
             node.add_file("nodes.toml", &addresses.text);
             node.add_world();
-            node.add_config(cluster);
+            listeners.extend(node.add_config(cluster));
         }
+        errors.extend(checks::shared_ports(host, &listeners));
     }
     errors
 }
@@ -201,9 +207,11 @@ impl Node<'_> {
         }
     }
 
-    fn add_config(&mut self, cluster: &Cluster<'_>) {
+    /// Returns the node's sockets, unless its file is invalid.
+    fn add_config(&mut self, cluster: &Cluster<'_>) -> Vec<Listener> {
         let (host, role) = (self.host, self.role);
-        let mut values = self.settings();
+        let settings = self.settings();
+        let mut values = settings.clone();
         if role == Role::Worker && !values.contains_key("services.file") {
             self.add_file("services.toml", SERVICES);
         }
@@ -233,7 +241,8 @@ impl Node<'_> {
         if role != Role::Edge && !values.contains_key("store.contact_points") {
             let problem = "the plan has no database".to_owned();
             let hint = "give hosts the role \"database\", or set [settings.store] contact_points";
-            return self.errors.push(ConfigError { line: 1, problem, hint: hint.to_owned() });
+            self.errors.push(ConfigError { line: 1, problem, hint: hint.to_owned() });
+            return Vec::new();
         }
         if let Some(Located { value: Value::Table(known), line }) = values.get("store.datacenters")
         {
@@ -244,19 +253,33 @@ impl Node<'_> {
                 self.errors.push(ConfigError { line: *line, problem, hint });
             }
         }
+        let mesh_port = MESH_PORT + self.index;
         let parsed = config::parse(&file.text, |root| {
             if role == Role::Edge {
-                root.read::<EdgeConfig>().map(drop)
+                let edge = root.read::<EdgeConfig>()?;
+                let found =
+                    checks::listeners(role, mesh_port, &edge.common, Some(&edge), &settings);
+                Some((found, checks::redis_zones(self.plan, host, &edge, &settings)))
             } else {
-                root.read::<CoreConfig>().map(drop)
+                let core = root.read::<CoreConfig>()?;
+                Some((checks::listeners(role, mesh_port, &core.common, None, &settings), None))
             }
         });
-        self.errors.extend(file.locate(parsed.err()));
-        self.output.add(host.path(&format!("{role}.toml")), file.text);
+        self.output.add(host.path(&format!("{role}.toml")), file.text.as_str());
+        match parsed {
+            Ok((listeners, redis_error)) => {
+                self.errors.extend(redis_error);
+                listeners
+            }
+            Err(errors) => {
+                self.errors.extend(file.locate(Some(errors)));
+                Vec::new()
+            }
+        }
     }
 
     /// Returns the plan's settings for this node, and copies the files that they name.
-    fn settings(&mut self) -> BTreeMap<String, Located<Value>> {
+    fn settings(&mut self) -> checks::Values {
         let known = keys_of(self.role);
         let mut values = BTreeMap::new();
         for (section, keys) in self.plan.settings.iter().chain(&self.host.settings) {

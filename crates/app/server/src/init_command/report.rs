@@ -10,7 +10,7 @@ use topology::{RegionState, World};
 use super::SECRETS;
 use super::database::{REPLICATION_FILE, SETUP_FILE};
 use super::output::Change;
-use super::plan::{Plan, Role};
+use super::plan::{Host, Plan, Role};
 use crate::reload::without_tenants;
 
 const DATABASE_FILES: [&str; 2] = ["cassandra/cassandra.yaml", "scylla/scylla.yaml"];
@@ -70,6 +70,11 @@ impl Report {
             ));
         }
         report.add_starts(has_new_topology);
+        let unsecured = plan.hosts.iter().filter(|host| lacks_tls(plan, host));
+        let proxy = "put a proxy that terminates TLS in front of the edge, and list it in the \
+                     setting edge.proxies, or set edge.tls_cert: its url is https://, but it \
+                     serves plain HTTP";
+        report.add_step(&unsecured.map(|host| host.name.as_str().to_owned()).collect(), proxy);
         let decommission = "run `nodetool decommission` unless the server is dead, and erase the \
                             database's disks once `nodetool status` no longer lists it";
         report.add_step(&leaving, decommission);
@@ -140,6 +145,14 @@ impl Report {
             self.next.push(format!("On {}, {action}.", hosts.join(", ")));
         }
     }
+}
+
+/// Returns whether the plan has nothing that could serve the `https` URL of a host's edge.
+fn lacks_tls(plan: &Plan, host: &Host) -> bool {
+    let sections = [&plan.settings, &host.settings].map(|settings| settings.get("edge"));
+    let mut keys = sections.into_iter().flatten().flat_map(BTreeMap::keys);
+    host.url.as_ref().is_some_and(|url| url.starts_with("https://"))
+        && !keys.any(|key| key == "tls_cert" || key == "proxies")
 }
 
 fn is_server(file: &str) -> bool {

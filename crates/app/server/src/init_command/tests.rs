@@ -156,6 +156,39 @@ fn a_mistake_gets_its_line_and_a_hint_and_nothing_is_written() {
 }
 
 #[test]
+fn settings_with_which_a_node_would_not_start_are_rejected() {
+    let rio = "[[region]]\nid = 4\nname = 'rio'\nlat = -23\nlon = -43\ncores = 0\n".to_owned()
+        + &host("br-1", "10.4.0.1", "edge").replace("eu-west", "rio")
+        + "url = 'http://10.4.0.1:8080'\n[settings.redis]\nzones = { global = ['cache'] }";
+    let mut accepted = Vec::new();
+    for (addition, problem) in [
+        (rio.as_str(), "may not be stored in rio"),
+        ("[settings.admin]\nbind = '0.0.0.0:9400'", "port 9400"),
+        ("[settings.mesh]\nbind = '0.0.0.0:7400'", "port 7400"),
+        ("[settings.edge]\nmqtt_bind = '0.0.0.0:9400'", "port 9400"),
+        ("[settings.database]\ncommitlog_sync = 'periodic'", "set commitlog_sync: batch"),
+        ("[settings.database]\npaxos_variant = 'v1'", "set paxos_variant: v2"),
+    ] {
+        let plan = format!("{EXAMPLE}{addition}");
+        let line = format!("line {}: ", plan.lines().count());
+        match Fixture::new().run(&plan, false) {
+            Ok(_) => accepted.push(addition),
+            Err(error) => assert!(error.contains(problem) && error.contains(&line), "{error}"),
+        }
+    }
+    assert!(accepted.is_empty(), "{accepted:?}");
+}
+
+#[test]
+fn a_secure_url_without_a_certificate_needs_a_proxy() {
+    let plan = EXAMPLE.replace("http://10.2.0.12:8080", "https://us.example.org");
+    let step = "On us-2, put a proxy";
+    assert!(Fixture::new().run(&plan, false).unwrap().contains(step));
+    let plan = plan + "[settings.edge]\nproxies = ['10.2.0.1']";
+    assert!(!Fixture::new().run(&plan, false).unwrap().contains(step));
+}
+
+#[test]
 fn a_new_region_must_join_and_keep_the_founding_regions() {
     let init = Fixture::new();
     init.run(EXAMPLE, false).unwrap();

@@ -30,7 +30,20 @@ pub(super) fn servers(
     world: &World,
     region: RegionId,
 ) -> anyhow::Result<BTreeMap<ZoneId, RedisOptions>> {
-    let options = options(config).context("[redis]")?;
+    servers_with(&options(config).context("[redis]")?, config, world, region)
+}
+
+/// Checks the zones and their servers, without reading a file.
+pub(crate) fn check(config: &RedisSection, world: &World, region: RegionId) -> anyhow::Result<()> {
+    servers_with(&RedisOptions::default(), config, world, region).map(drop)
+}
+
+fn servers_with(
+    options: &RedisOptions,
+    config: &RedisSection,
+    world: &World,
+    region: RegionId,
+) -> anyhow::Result<BTreeMap<ZoneId, RedisOptions>> {
     if let Some(zone) = config.replicas.keys().find(|zone| !config.zones.contains_key(*zone)) {
         bail!("[redis] replicas: {zone:?} is not in `zones`");
     }

@@ -119,6 +119,26 @@ impl Schema<'_> {
     }
 }
 
+/// Checks one setting that is planned for the servers of a datacenter with this many racks.
+#[must_use]
+pub fn check_setting(
+    is_scylladb: bool,
+    name: &str,
+    value: &str,
+    datacenter: &str,
+    racks: usize,
+    copies: usize,
+) -> Option<SchemaIssue> {
+    if is_scylladb && (name, value) == ("rf_rack_valid_keyspaces", "true") {
+        return check_racks(datacenter, racks, copies);
+    }
+    let dialect =
+        if is_scylladb { Dialect::Scylla { tablets_enforced: false } } else { Dialect::Cassandra };
+    let mut settings = BTreeMap::from([("commitlog_sync".to_owned(), Some("batch".to_owned()))]);
+    settings.insert(name.to_owned(), Some(value.to_owned()));
+    check_settings(dialect, &format!("in {datacenter}"), &Settings(settings)).pop()
+}
+
 fn check_settings(dialect: Dialect, server: &str, settings: &Settings) -> Vec<SchemaIssue> {
     let mut issues = Vec::new();
     let problem = match (dialect, settings.value("commitlog_sync")) {
