@@ -6,10 +6,15 @@
 //! The table also has the zone's [stamps](wire::version), as negative numbers, because releases
 //! 0.2.0 and 0.3.0 reject a zone by its lowest row.
 
+use std::sync::Arc;
+
+use scylla::cluster::Node;
 use scylla::statement::Statement;
 use wire::ZoneId;
 
-use super::{Dialect, FIRST, RETRY_PAUSE, Schema, SchemaError, Step, keyspaces, schema_error};
+use super::{
+    Dialect, FIRST, RETRY_PAUSE, Schema, SchemaError, SchemaIssue, Step, keyspaces, schema_error,
+};
 use crate::ScyllaOptions;
 use crate::routing::only;
 
@@ -79,20 +84,59 @@ impl Schema<'_> {
     /// Executes a schema change and waits until the servers agree on the schema.
     ///
     /// Two Cassandra servers that create the same table concurrently give it different IDs, which
-    /// needs a manual repair (CASSANDRA-10699). Every process therefore uses the reachable server
-    /// with the lowest host ID, which serializes the changes. ScyllaDB orders them with Raft.
+    /// needs a manual repair (CASSANDRA-10699). Every process therefore sends that statement to
+    /// the same server. ScyllaDB orders the changes with Raft.
     pub(super) async fn change(&self, dialect: Dialect, text: &str) -> Result<(), SchemaError> {
         let mut statement = Statement::new(text);
-        let state = self.session.get_cluster_state();
-        let reachable = state.get_nodes_info().iter().filter(|node| node.is_connected());
-        let first = reachable.min_by_key(|node| node.host_id);
-        if let (Dialect::Cassandra, Some(node)) = (dialect, first) {
-            statement.set_load_balancing_policy(Some(only(node)));
+        if dialect == Dialect::Cassandra {
+            let state = self.session.get_cluster_state();
+            let is_ours = |node: &&Arc<Node>| {
+                self.options.datacenters.iter().any(|(_, it)| node.datacenter.as_ref() == Some(it))
+            };
+            let servers = state.get_nodes_info().iter().filter(is_ours);
+            let servers = servers.map(|node| (node.host_id, node.is_connected(), node));
+            match coordinator(text, servers) {
+                Some((true, node)) => statement.set_load_balancing_policy(Some(only(node))),
+                Some((false, node)) => {
+                    return Err(SchemaError::Datacenters(SchemaIssue {
+                        problem: format!("server {} is unreachable", node.address),
+                        hint: "start it or remove it from the cluster: it creates all tables"
+                            .into(),
+                    }));
+                }
+                None => {}
+            }
         }
         let result = self.session.query_unpaged(statement, ()).await;
         result.map_err(|source| schema_error(text, source))?;
         // The driver does not wait by itself if another process has already made the change.
         let agreed = self.session.await_schema_agreement().await;
         agreed.map(drop).map_err(|source| schema_error(text, source.into()))
+    }
+}
+
+/// Chooses the server for a statement from `(host ID, is_connected, server)`, and returns whether it
+/// is connected. For a creation, the choice must not depend on what this process can reach.
+fn coordinator<I: Ord, S>(
+    statement: &str,
+    servers: impl Iterator<Item = (I, bool, S)>,
+) -> Option<(bool, S)> {
+    let is_creation = statement.starts_with("CREATE ");
+    let eligible = servers.filter(|(_, is_connected, _)| *is_connected || is_creation);
+    eligible.min_by(|a, b| a.0.cmp(&b.0)).map(|(_, is_connected, server)| (is_connected, server))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_sides_of_a_partition_choose_the_same_server_to_create_a_table() {
+        let near = [(2, false, "b"), (1, true, "a")];
+        let far = [(2, true, "b"), (1, false, "a")];
+        let create = "CREATE TABLE IF NOT EXISTS t";
+        assert_eq!(coordinator(create, near.into_iter()), Some((true, "a")));
+        assert_eq!(coordinator(create, far.into_iter()), Some((false, "a")));
+        assert_eq!(coordinator("ALTER KEYSPACE k", far.into_iter()), Some((true, "b")));
     }
 }
