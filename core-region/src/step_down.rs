@@ -310,7 +310,12 @@ mod tests {
     #[test]
     fn a_remote_restart_is_not_shared_trouble_but_a_step_down_is() {
         let view = |incarnation, draining| {
-            let state = NodeState { incarnation, draining, addr: ([127, 0, 0, 1], 1).into() };
+            let state = NodeState {
+                incarnation,
+                draining,
+                addr: ([127, 0, 0, 1], 1).into(),
+                offers: Default::default(),
+            };
             Arc::new(Membership { nodes: [("r2/core/1".parse().unwrap(), state)].into() })
         };
         for (incarnation, is_shared) in [(2, false), (1, true)] {

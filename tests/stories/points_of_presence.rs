@@ -121,6 +121,19 @@ async fn an_edge_without_a_route_to_any_core_sends_its_clients_elsewhere() {
     set_links(&mesh, "heal", &["us-east"]);
     until_readiness(&mesh, CITY, 200).await;
     assert_eq!(ann.send(&group, "back").await, 2);
+
+    // An edge that has never had a link to a core knows the services too.
+    let features = ann.get("/v1/config").await["features"].take();
+    assert!(features.as_array().unwrap().contains(&json!("search")), "{features}");
+    set_links(&mesh, "heal", &["rio"]);
+    set_links(&mesh, "cut", &["us-east"]);
+    for verb in ["kill", "restore"] {
+        mesh.run_ok(&["node", verb, &format!("{CITY}/edge/1")]);
+    }
+    eventually("the services of the cores", || async {
+        (ann.get("/v1/config").await["features"] == features).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

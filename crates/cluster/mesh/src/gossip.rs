@@ -70,6 +70,7 @@ impl Gossip {
             incarnation: ctx.incarnation,
             change: 0,
             draining: ctx.draining.borrow().is_announced(),
+            offers: ctx.offers.to_bits(),
         };
         let region =
             Pool::new(Scope::Region(ctx.node.region), me.clone(), &ctx.timings.region, seed);

@@ -307,8 +307,9 @@ async fn gossip_that_impersonates_another_node_is_dropped() {
     let mesh = start(&ca, "r1/core/1");
     let (rogue, _control) = Rogue::handshake(&ca, "r2/core/7", &mesh).await;
     let announce = |claimed: &str| {
-        let member =
-            |name: &str| (node(name), rogue.endpoint.local_addr().unwrap(), 1u64, 0u32, false);
+        let member = |name: &str| {
+            (node(name), rogue.endpoint.local_addr().unwrap(), 1u64, 0u32, false, 0u16)
+        };
         // foca's header layout: source, source incarnation, destination, and message type
         // (announce).
         let header =

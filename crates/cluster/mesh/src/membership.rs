@@ -24,6 +24,8 @@ pub struct NodeState {
     /// Identifies one run of the node, and grows with each restart. All nodes see the same value
     /// once gossip has converged.
     pub incarnation: u64,
+    /// The services that the node runs.
+    pub offers: wire::offers::Offers,
 }
 
 impl Membership {

@@ -61,7 +61,11 @@ pub struct Response {
 #[must_use]
 pub fn is_offered(mesh: &Mesh, service: &str) -> bool {
     let members = mesh.membership().borrow().clone();
-    members.nodes.keys().any(|node| mesh.offers(node, service) == Some(true))
+    // A link is more recent than gossip, but a node behind a relay has none.
+    let mut nodes = members.nodes.iter();
+    nodes.any(|(node, state)| {
+        mesh.offers(node, service).unwrap_or_else(|| state.offers.has(service))
+    })
 }
 
 /// Calls a service. The call may still take effect if the future is dropped.

@@ -1,4 +1,4 @@
-//! The services that a node announces when it opens a link.
+//! The services that a node announces when it opens a link, and through gossip.
 
 use std::collections::BTreeSet;
 
@@ -25,14 +25,29 @@ impl Offers {
     pub fn has(&self, service: &str) -> bool {
         number(service).is_some_and(|number| self.0.contains(&number))
     }
+
+    /// Returns one bit for each known service, because gossip must fit many nodes into a datagram.
+    #[must_use]
+    pub fn to_bits(&self) -> u16 {
+        let offered = numbers().enumerate().filter(|(_, (number, _))| self.0.contains(number));
+        offered.map(|(bit, _)| 1_u16 << bit).sum()
+    }
+
+    /// Reverses [`Offers::to_bits`].
+    #[must_use]
+    pub fn from_bits(bits: u16) -> Self {
+        let offered = numbers().enumerate().filter(|(bit, _)| bits & (1 << bit) != 0);
+        Self(offered.map(|(_, (number, _))| number).collect())
+    }
 }
 
-/// Returns a service's number on the wire. Numbers are never reused.
+/// Returns each service with its number on the wire. Numbers are never reused.
+fn numbers() -> impl Iterator<Item = (u16, &'static str)> {
+    (1_000..).zip(NAMES).chain([(2_000, STORED_LISTS), (2_001, ACCOUNTS), (2_002, CHECKS)])
+}
+
 fn number(service: &str) -> Option<u16> {
-    (1_000..)
-        .zip(NAMES)
-        .chain([(2_000, STORED_LISTS), (2_001, ACCOUNTS), (2_002, CHECKS)])
-        .find_map(|(number, name)| (name == service).then_some(number))
+    numbers().find_map(|(number, name)| (name == service).then_some(number))
 }
 
 impl<'de> Deserialize<'de> for Offers {
@@ -55,6 +70,15 @@ mod tests {
         let read: Offers = postcard::from_bytes(&bytes).unwrap();
         assert!(read.has(ACCOUNTS) && !read.has(CHECKS));
         assert_eq!(postcard::to_stdvec(&read).unwrap(), bytes);
+    }
+
+    #[test]
+    fn every_service_has_its_own_bit() {
+        for (_, service) in numbers() {
+            let mut offers = Offers::default();
+            offers.add(service);
+            assert_eq!(Offers::from_bits(offers.to_bits()), offers, "{service}");
+        }
     }
 
     #[test]

@@ -161,7 +161,12 @@ mod tests {
         let addresses = Addresses::parse(pool, &topology::World::default_world()).unwrap();
         let [me, other]: [NodeId; 2] = ["r1/edge/a", "r1/edge/b"].map(|id| id.parse().unwrap());
         let addr = SocketAddr::from(([127, 0, 0, 1], 1));
-        let state = |draining| mesh::NodeState { draining, addr, incarnation: 1 };
+        let state = |draining| mesh::NodeState {
+            draining,
+            addr,
+            incarnation: 1,
+            offers: Default::default(),
+        };
         for (own, others, count) in
             [(false, false, 2), (true, false, 2), (false, true, 1), (true, true, 0)]
         {

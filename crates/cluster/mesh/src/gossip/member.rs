@@ -25,13 +25,15 @@ pub(crate) struct Member {
     /// being declared dead.
     pub(crate) change: u32,
     pub(crate) draining: bool,
+    /// See [`Offers::to_bits`](wire::offers::Offers::to_bits).
+    pub(crate) offers: u16,
 }
 
 impl Member {
     /// Returns a placeholder identity with only an id and address, which is enough to send a join
     /// request.
     pub(crate) fn unknown(node: NodeId, addr: SocketAddr) -> Self {
-        Self { node, addr, incarnation: 0, change: 0, draining: false }
+        Self { node, addr, incarnation: 0, change: 0, draining: false, offers: 0 }
     }
 
     /// Returns whether this can be the process whose links have `incarnation`. It may have raised

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use wire::NodeId;
+use wire::offers::Offers;
 
 use super::member::Member;
 use crate::membership::{Membership, NodeState};
@@ -26,6 +27,7 @@ impl Membership {
         let state = |member: &Member| NodeState {
             draining: member.draining,
             addr: member.addr,
+            offers: Offers::from_bits(member.offers),
             incarnation: wide.get(&member.node).map_or(member.incarnation, |it| it.incarnation),
         };
         let living = local.chain(remote).chain([me]);
