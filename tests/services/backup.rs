@@ -262,3 +262,13 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
     deployment.repair().await;
     Box::pin(content.assert_restored(acknowledged)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_backup_leaves_no_folder_at_the_destination() {
+    let [owner, stranger] = [(); 2].map(|()| Mesh::in_world(&small_world()));
+    let dir = tempfile::tempdir().unwrap();
+    let create = |zone| ["backup", "create", "--to", dir.path().to_str().unwrap(), "--zone", zone];
+    owner.run_ok(&create("eu"));
+    assert_fails(stranger.command(&create("global")), "another mesh").await;
+    assert!(!dir.path().join("global").exists());
+}

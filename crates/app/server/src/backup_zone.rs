@@ -35,6 +35,7 @@ impl BackupRequest {
     ) -> anyhow::Result<Summary> {
         self.options.warnings = warnings;
         ensure_own_backups(&self.to.url, &zone.zone.name)?;
+        let _unless_used = self.to.new_folders(&zone.zone);
         let repository = self.to.create(&zone.kms.egress, &zone.zone).await?;
         // A full destination needs this to make any further backup. A failure is reported below.
         let earlier = Box::pin(prune(zone, &repository, true)).await.unwrap_or_default();

@@ -55,7 +55,7 @@ pub use manifest::{Backup, Manifest, Settings, Summary, list};
 pub use options::{CreateOptions, RestoreOptions};
 pub use owner::{NotOwner, check_destination, is_owner};
 pub use prune::{Pruned, has_expired, prune};
-pub use repository::{Location, Repository};
+pub use repository::{Location, NewFolders, Repository};
 pub use restore::{Repeated, needs_restore, restore};
 pub use segment::Check;
 pub use zone::{Place, ZoneAccess};

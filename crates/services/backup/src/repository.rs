@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -66,7 +67,27 @@ impl std::fmt::Debug for Location {
     }
 }
 
+/// Folders that did not exist, innermost first. Dropping this removes those that are empty.
+#[must_use]
+pub struct NewFolders(Vec<PathBuf>);
+
+impl Drop for NewFolders {
+    fn drop(&mut self) {
+        for folder in &self.0 {
+            _ = std::fs::remove_dir(folder);
+        }
+    }
+}
+
 impl Location {
+    /// Returns the folders that [`Location::create`] would create, so that a refused backup or a
+    /// check leaves none behind.
+    pub fn new_folders(&self, zone: &Zone) -> NewFolders {
+        let dir = self.url.strip_prefix("file://").map(|root| PathBuf::from(root).join(&zone.name));
+        let missing = dir.iter().flat_map(|dir| dir.ancestors()).take_while(|it| !it.exists());
+        NewFolders(missing.map(PathBuf::from).collect())
+    }
+
     /// Opens a zone's repository for writing. A new folder is accessible only to its owner.
     ///
     /// # Errors

@@ -273,6 +273,7 @@ async fn check_destination(
 ) -> anyhow::Result<()> {
     backups::ensure_outside(to, Some(&zone.name), &resources.data_dir)?;
     let access = LocalData::of_running(resources)?.ledgers(zone).await?;
+    let _unless_used = to.new_folders(zone);
     let repository = to.create(&access.kms.egress, zone).await?;
     backup::check_destination(&access, &repository).await
 }
