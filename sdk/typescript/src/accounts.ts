@@ -10,7 +10,6 @@ import { sleep, withTimeout } from "./waiting.ts";
 
 /** Half the lifetime of a token. */
 const REFRESH_AFTER_MS = 30 * 60_000;
-/** Servers of release 0.2.0 accept the repetition of a refresh for only 30 s. */
 const ATTEMPT_MS = 12_000;
 const RETRY_MS = 1_000;
 /** After these errors, another edge may succeed. */
