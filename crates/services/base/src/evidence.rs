@@ -41,8 +41,17 @@ pub struct CutoffsRequest {
     pub reports: Vec<Kept>,
 }
 
-/// Returns for each report the time before which its copied messages have expired, or 0. It is empty
-/// without the compliance service, which has the policy, the holds and the clock for deletions.
+/// The reply of [`cutoffs`].
+#[derive(Default, Serialize, Deserialize)]
+pub struct Cutoffs {
+    /// For each report, the time before which its copied messages have expired, or 0.
+    pub before_ms: Vec<u64>,
+    /// The time that replaces future dates. `None` while the clock is more likely to be wrong.
+    pub present_ms: Option<u64>,
+}
+
+/// Returns which evidence has expired. The reply is empty without the compliance service, which has
+/// the policy, the holds and the clock for deletions.
 ///
 /// # Errors
 /// `home_unavailable` if that service is down or cannot decide yet.
@@ -51,12 +60,15 @@ pub async fn cutoffs(
     context: &ServiceContext,
     tenant: &TenantId,
     reports: Vec<Kept>,
-) -> Result<Vec<u64>, Refusal> {
+) -> Result<Cutoffs, Refusal> {
     let request = serde_json::to_vec(&CutoffsRequest { reports }).map_err(bad_request)?;
     let head = CallHead::new(COMPLIANCE, "evidence.admin", tenant.clone());
     let mut reply = match context.call(head, body(request)).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => {
-            return context.require_disabled(COMPLIANCE, tenant, None).await.map(|()| Vec::new());
+            return context
+                .require_disabled(COMPLIANCE, tenant, None)
+                .await
+                .map(|()| Cutoffs::default());
         }
         reply => reply?,
     };

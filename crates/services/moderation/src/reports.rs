@@ -134,6 +134,12 @@ impl Report {
         self.actions.first().map(|decision| decision.ts_ms)
     }
 
+    /// Replaces the dates that are later than `now_ms`.
+    fn redate(&mut self, now_ms: u64) {
+        let decided = self.actions.iter_mut().map(|decision| &mut decision.ts_ms);
+        decided.chain([&mut self.ts_ms]).for_each(|ts_ms| *ts_ms = now_ms.min(*ts_ms));
+    }
+
     fn has(&self, action: Action) -> bool {
         self.actions.iter().any(|decision| decision.action == action)
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use service::evidence::{CutoffsRequest, Kept, SWEEP_INTERVAL_MAX};
+use service::evidence::{Cutoffs, CutoffsRequest, Kept, SWEEP_INTERVAL_MAX};
 use service::{Call, Reply};
 use wire::command::Refusal;
 
@@ -22,16 +22,17 @@ pub(crate) async fn cutoffs(shared: &Shared, mut call: Call) -> Result<Reply, Re
         (Clock::of_tenant(shared, tenant).await?, super::grace_ms(shared, tenant)?);
     let policy = Schedule::load(shared, tenant).await?.enforced(&clock, grace_ms);
     let has_holds = holds::exist(shared, tenant).await?;
-    let mut cutoffs = Vec::new();
+    let mut before_ms = Vec::new();
     for report in &reports {
         let (cutoff_ms, chats) = (cutoff_ms(&policy, report, &clock), [report.conversation]);
         let is_held = has_holds
             && cutoff_ms > 0
             && Box::pin(holds::covering(shared, tenant, Some(&report.sender), &chats)).await?
                 != holds::Coverage::default();
-        cutoffs.push(if is_held { 0 } else { cutoff_ms });
+        before_ms.push(if is_held { 0 } else { cutoff_ms });
     }
-    Ok(Reply::json(200, &cutoffs))
+    let present_ms = (!clock.is_behind()).then_some(clock.now_ms());
+    Ok(Reply::json(200, &Cutoffs { before_ms, present_ms }))
 }
 
 fn cutoff_ms(policy: &Policy, report: &Kept, clock: &Clock) -> u64 {

@@ -123,6 +123,14 @@ impl Evidence {
         times
     }
 
+    /// Replaces the dates that are later than `now_ms`.
+    pub(super) fn redated(mut self, now_ms: u64) -> Self {
+        for copy in self.context.iter_mut().chain([&mut self.message]) {
+            copy.ts_ms = copy.ts_ms.min(now_ms);
+        }
+        self
+    }
+
     /// Removes the copies from before a time. Nothing remains without the reported message.
     pub(super) fn since(mut self, cutoff_ms: u64) -> Option<Self> {
         self.context.retain(|copy| copy.ts_ms >= cutoff_ms);
@@ -191,5 +199,6 @@ mod tests {
         let evidence: Evidence = serde_json::from_value(stored).unwrap();
         let oldest = |cutoff_ms| evidence.clone().since(cutoff_ms).map(|it| it.copied_ms()[0]);
         assert_eq!([10, 11, 21, 31].map(oldest), [Some(10), Some(20), Some(30), None]);
+        assert_eq!(evidence.redated(15).copied_ms(), [10, 15, 15]);
     }
 }

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use boxed_async::boxed_async;
+use conversation::dates::is_future;
 use service::ServiceContext;
-use service::evidence::{Kept, SWEEP_INTERVAL_MAX, cutoffs};
+use service::evidence::{Cutoffs, Kept, SWEEP_INTERVAL_MAX, cutoffs};
 use service::jobs::{Job, Next};
 use service::journal::EntryId;
 use tasks::clock::unix_ms;
@@ -139,8 +140,17 @@ async fn expire(
         decided_ms: row.report.decided_ms(),
     });
     let facts: Vec<Kept> = facts.collect();
-    let cutoffs = cutoffs(context, tenant, facts).await?;
-    for (Candidate { id, row, .. }, cutoff_ms) in candidates.iter().zip(cutoffs) {
+    let Cutoffs { before_ms, present_ms } = cutoffs(context, tenant, facts).await?;
+    for (Candidate { id, row, copied_ms }, cutoff_ms) in candidates.iter().zip(before_ms) {
+        let latest_ms = copied_ms.last().copied().max(row.report.decided_ms()).unwrap_or(0);
+        // A date from a clock that was ahead would keep the evidence for that much longer.
+        if let Some(now_ms) = present_ms
+            && is_future(latest_ms, now_ms)
+        {
+            reports.update(id, |row| row.report.redate(now_ms)).await?;
+            let redate = |stored: Option<Evidence>| Ok(stored.map(|it| it.redated(now_ms)));
+            reports.evidence.update(&row.evidence, redate).await?;
+        }
         if cutoff_ms == 0 {
             continue;
         }
