@@ -8,7 +8,7 @@ pub(crate) mod erased;
 mod erasure_poll;
 mod follower;
 pub(crate) mod issuers;
-mod revocation_poll;
+pub(crate) mod revocation_poll;
 mod revocations;
 pub(crate) mod roles;
 mod spent_tokens;

@@ -25,6 +25,7 @@ use self::schedule::Schedule;
 use super::follower::{CALL_TIMEOUT, Source, Status, unavailable};
 use super::revocations::{Dating, TenantRevocations};
 use super::{Auth, Followed};
+use crate::env::Env;
 use crate::problem::internal;
 
 const LIST: PolledList = PolledList::Revocations;
@@ -69,33 +70,19 @@ impl Auth {
     ) -> Result<(), Refusal> {
         let mut revocation = TokenRevocation::new(Subject::of(tenant, user), None, 0);
         revocation.postdated.clone_from(&postdated);
-        let request = Request {
-            user: user.clone(),
-            device: None,
-            before_ms: 0,
-            admin: None,
-            is_remote_removal: false,
-            postdated,
-        };
-        self.store_revocation(tenant, &request).await?;
+        store_revocation(&self.env, tenant, &Request { postdated, ..correction(user) }).await?;
         self.revocations.insert(tenant, revocation.into());
         Ok(())
     }
 
-    /// Stores a revocation in the tenant's zone, and returns its number. Retrying is safe.
-    pub(crate) async fn store_revocation(
-        &self,
-        tenant: &TenantId,
-        request: &Request,
-    ) -> Result<u64, Refusal> {
-        if self.env.lacks_stored_lists(tenant) {
-            return Ok(request.before_ms);
-        }
-        let body = calls::body(serde_json::to_vec(request).map_err(|_| internal())?);
-        let head = CallHead::new(STORED_LISTS, ADD_OPERATION, tenant.clone());
-        let mut reply = Box::pin(calls::call(&self.env.world, &self.env.mesh, head, body)).await?;
-        let number = calls::read(&mut reply.body, REPLY_BYTES_MAX).await?;
-        serde_json::from_slice(&number).map_err(|_| internal())
+    fn publish_stand_in(&self, tenant: &TenantId, user: &UserId) {
+        let Some(stand_in) = self.revocations.choose_stand_in(tenant, user) else { return };
+        let request = Request { stand_in: Some(stand_in), ..correction(user) };
+        let (env, tenant) = (self.env.clone(), tenant.clone());
+        self.env.tasks.spawn_until_stop("stand-in", async move {
+            // After a failure, the next edge that loads the list publishes its own.
+            _ = store_revocation(&env, &tenant, &request).await;
+        });
     }
 
     /// Checks a token against the revocations that this edge knows.
@@ -105,6 +92,9 @@ impl Auth {
     pub(crate) fn check_revocation(&self, claims: &Claims) -> Result<(), Refusal> {
         let Claims { tenant, user, device, issued, .. } = claims;
         let cutoffs = self.revocations.of(tenant, user);
+        if cutoffs.is_some() && issued.generation.is_none() {
+            self.publish_stand_in(tenant, user);
+        }
         let cause = cutoffs.and_then(|cutoffs| cutoffs.cause(device.as_ref(), *issued));
         let message = match cause.filter(|_| !self.erased.contains_user(tenant, user)) {
             None if self.may_have_lost_login(claims) => "the login is newer than a restored backup",
@@ -162,6 +152,35 @@ impl Auth {
             });
         }
         list
+    }
+}
+
+/// Stores a revocation in the tenant's zone, and returns its number. Retrying is safe.
+pub(crate) async fn store_revocation(
+    env: &Env,
+    tenant: &TenantId,
+    request: &Request,
+) -> Result<u64, Refusal> {
+    if env.lacks_stored_lists(tenant) {
+        return Ok(request.before_ms);
+    }
+    let body = calls::body(serde_json::to_vec(request).map_err(|_| internal())?);
+    let head = CallHead::new(STORED_LISTS, ADD_OPERATION, tenant.clone());
+    let mut reply = Box::pin(calls::call(&env.world, &env.mesh, head, body)).await?;
+    let number = calls::read(&mut reply.body, REPLY_BYTES_MAX).await?;
+    serde_json::from_slice(&number).map_err(|_| internal())
+}
+
+/// Returns a request that revokes nothing.
+fn correction(user: &UserId) -> Request {
+    Request {
+        user: user.clone(),
+        device: None,
+        before_ms: 0,
+        admin: None,
+        is_remote_removal: false,
+        postdated: Vec::new(),
+        stand_in: None,
     }
 }
 

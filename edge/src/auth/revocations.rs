@@ -12,7 +12,9 @@ use parking_lot::{Mutex, RwLock};
 use tasks::clock::unix_ms;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use wire::revocation::{Cutoffs, FIRST_GENERATION, Issued, Postdated, add_postdated};
+use wire::revocation::{
+    Cutoffs, FIRST_GENERATION, Issued, Postdated, StandIn, TokenRevocation, add_postdated,
+};
 use wire::{Subject, TenantId, UserId};
 
 use super::erased::ErasedUsers;
@@ -21,8 +23,6 @@ use super::follower::{ByTenant, Follower, Status};
 const POSTDATED_USERS_MAX: NonZeroUsize = NonZeroUsize::new(65_536).expect("the value is non-zero");
 /// A token may be this much further ahead than the user's earlier ones, and still count as new.
 const LEAD_TOLERANCE_MS: u64 = 5_000;
-/// A cutoff that is further ahead than this came from a wrong clock.
-const CUTOFF_LEAD_MS_MAX: u64 = (auth::SKEW_S + 1) * 1_000;
 /// How long before a first poll the absence of notices is taken to mean that nothing was revoked.
 const QUIET_MAX: Duration = Duration::from_secs(60);
 
@@ -45,8 +45,6 @@ pub(super) struct TenantRevocations {
 #[derive(Clone)]
 struct Known {
     cutoffs: Arc<Cutoffs>,
-    /// Caches [`Cutoffs::latest_ms`].
-    latest_ms: u64,
     /// All of these revocations were made before this instant.
     learned_at: Instant,
 }
@@ -62,19 +60,26 @@ impl Revocations {
         }
     }
 
-    /// Returns the revocations that apply to a user's tokens.
-    ///
-    /// A cutoff in the future would reject a provider's new tokens, so the time at which this edge
-    /// learned of it takes its place. That is not stored, because the wrong clock may be this edge's.
+    /// Returns the revocations that apply to a user's tokens. A cutoff in the future would reject a
+    /// provider's new tokens, so a [`StandIn`] takes its place.
     pub(crate) fn of(&self, tenant: &TenantId, user: &UserId) -> Option<Arc<Cutoffs>> {
-        let Known { cutoffs, latest_ms, learned_at } = self.known(tenant, user)?;
-        let now_ms = unix_ms();
-        let limit_ms = now_ms + CUTOFF_LEAD_MS_MAX;
-        if latest_ms <= limit_ms || user.is_account() || user.is_bot() {
-            return Some(cutoffs);
-        }
-        let age_ms = u64::try_from(learned_at.elapsed().as_millis()).unwrap_or(u64::MAX);
-        Some(Arc::new(cutoffs.redated(limit_ms, now_ms.saturating_sub(age_ms))))
+        let (known, now_ms) = (self.known(tenant, user)?, unix_ms());
+        Some(match known.stand_in_ms(user, now_ms) {
+            Some(stand_in_ms) => Arc::new(known.cutoffs.redated(now_ms, stand_in_ms)),
+            None => known.cutoffs,
+        })
+    }
+
+    /// Fixes the stand-in of a user who needs one and has none. The caller stores the result, so that
+    /// other edges and restarts do not choose a later one.
+    pub(super) fn choose_stand_in(&self, tenant: &TenantId, user: &UserId) -> Option<StandIn> {
+        let known = self.known(tenant, user).filter(|it| it.cutoffs.stand_in_ms().is_none())?;
+        let ts_ms = known.stand_in_ms(user, unix_ms())?;
+        let mut correction = TokenRevocation::new(known.cutoffs.subject.clone(), None, 0);
+        let stand_in = StandIn { generation: known.cutoffs.generation(), ts_ms };
+        correction.stand_in = Some(stand_in);
+        self.tenants.get(tenant)?.merge(correction.into(), known.learned_at);
+        Some(stand_in)
     }
 
     /// Returns a user's revocations as they are stored.
@@ -193,6 +198,17 @@ impl Revocations {
     }
 }
 
+impl Known {
+    /// Returns `None` unless the user's tokens are judged by a cutoff that lies in the future.
+    fn stand_in_ms(&self, user: &UserId, now_ms: u64) -> Option<u64> {
+        if user.is_account() || user.is_bot() || !self.cutoffs.is_ahead(now_ms) {
+            return None;
+        }
+        let age_ms = u64::try_from(self.learned_at.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Some(self.cutoffs.stand_in_ms().unwrap_or(now_ms.saturating_sub(age_ms)))
+    }
+}
+
 fn ago(duration: Duration) -> Instant {
     Instant::now().checked_sub(duration).unwrap_or_else(Instant::now)
 }
@@ -219,16 +235,13 @@ impl TenantRevocations {
             Some(known) if known.cutoffs.generation() == merged.generation() => known.learned_at,
             Some(_) | None => learned_at,
         };
-        let (subject, latest_ms) = (merged.subject.clone(), merged.latest_ms());
-        users.insert(subject, Known { cutoffs: Arc::new(merged), latest_ms, learned_at });
+        users.insert(merged.subject.clone(), Known { cutoffs: Arc::new(merged), learned_at });
         true
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use wire::revocation::TokenRevocation;
-
     use super::*;
 
     #[test]

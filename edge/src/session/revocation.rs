@@ -16,6 +16,7 @@ use wire::stream::{NodeRequest, Purpose};
 use wire::{DeviceId, ErrorCode, NodeId, NodeRole, Subject, UserId};
 
 use super::Sessions;
+use crate::auth::revocation_poll::store_revocation;
 use crate::client::{DEVICE_REMOVED, Session};
 use crate::outbox::Close;
 use crate::outbox::frame::{self, Echo};
@@ -61,8 +62,9 @@ pub(crate) async fn revoke(
         admin,
         is_remote_removal,
         postdated: Vec::new(),
+        stand_in: None,
     };
-    let number = sessions.auth.store_revocation(&tenant, &request).await?;
+    let number = store_revocation(env, &tenant, &request).await?;
     let notice =
         NodeRequest::Revoked { rid: 1, tenant, user, device: device.clone(), before_ms, number };
     let members = env.mesh.membership().borrow().clone();

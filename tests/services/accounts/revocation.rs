@@ -116,6 +116,8 @@ async fn a_sign_out_while_the_clock_was_ahead_spares_a_providers_later_tokens() 
     let link = later.invite(&later.group(&[]).await).await;
     let bob = User::with_roles(&mesh, "demo", "bob", &[]);
     assert_eq!(bob.code("GET", &link, Value::Null).await, "ok");
+    mesh.restart_with_clock("+0");
+    assert_eq!((status(&later).await, status(&early).await), (200, 401));
     sign_out(&later, "me").await;
     for region in mesh.regions() {
         assert_eq!(status(&later.in_region(&mesh, &region)).await, 401);

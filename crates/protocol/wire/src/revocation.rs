@@ -32,6 +32,9 @@ pub const UNNUMBERED: u64 = 0;
 /// The generation of a user who has had no numbered revocation.
 pub const FIRST_GENERATION: u64 = 1;
 
+/// A cutoff time that is further ahead than this came from a wrong clock.
+const CUTOFF_LEAD_MS_MAX: u64 = 61_000;
+
 /// Maximum number of [`Postdated`] tokens per user, which exceeds the accepted skew in seconds.
 const POSTDATED_MAX: usize = 64;
 
@@ -139,6 +142,16 @@ impl Logins {
     }
 }
 
+/// The time that replaces a user's cutoff times while they lie in the future. The times themselves stay,
+/// because the clock that finds them ahead may be the wrong one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StandIn {
+    /// It applies until the user's generation changes.
+    pub generation: u64,
+    /// A time after all earlier revocations, in Unix milliseconds.
+    pub ts_ms: u64,
+}
+
 /// One sign-out, token rotation or device removal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenRevocation {
@@ -159,6 +172,9 @@ pub struct TokenRevocation {
     /// Tokens whose `iat` alone would let them survive a cutoff.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub postdated: Vec<(u64, u64)>,
+    /// Corrects the cutoffs of a clock that was ahead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stand_in: Option<StandIn>,
 }
 
 /// Narrows the revocation of a built-in account's tokens. None of these wipes a device.
@@ -197,6 +213,7 @@ impl TokenRevocation {
             scope: None,
             is_remote_removal: false,
             postdated: Vec::new(),
+            stand_in: None,
         }
     }
 
@@ -224,6 +241,9 @@ pub struct Request {
     /// See [`TokenRevocation::postdated`].
     #[serde(default)]
     pub postdated: Vec<(u64, u64)>,
+    /// See [`TokenRevocation::stand_in`].
+    #[serde(default)]
+    pub stand_in: Option<StandIn>,
 }
 
 /// For each partition of a tenant's revocations, a number that changes after every write.
@@ -278,6 +298,8 @@ pub struct Cutoffs {
     /// See [`TokenRevocation::postdated`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub postdated: Postdated,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stand_in: Option<StandIn>,
 }
 
 impl From<TokenRevocation> for Cutoffs {
@@ -290,6 +312,7 @@ impl From<TokenRevocation> for Cutoffs {
             scope,
             is_remote_removal,
             postdated,
+            stand_in,
         } = revocation;
         let empty = Self {
             subject,
@@ -301,6 +324,7 @@ impl From<TokenRevocation> for Cutoffs {
             logouts: BTreeSet::new(),
             roles: None,
             postdated: postdated.into_iter().collect(),
+            stand_in,
         };
         let marks = |mark| Marks::new(device.as_deref(), is_remote_removal, mark);
         match scope {
@@ -332,6 +356,7 @@ impl Cutoffs {
         self.numbers.merge(&other.numbers);
         self.deactivation = self.deactivation.max(other.deactivation);
         self.logins = self.logins.merged(&other.logins);
+        self.stand_in = self.stand_in.max(other.stand_in);
         self.logouts.extend(&other.logouts);
         self.roles = self.roles.max(other.roles.clone());
         for (iat_ms, date_ms) in &other.postdated {
@@ -346,17 +371,23 @@ impl Cutoffs {
         self.numbers.highest().max(self.deactivation) + 1
     }
 
-    /// Returns the latest cutoff time.
+    /// Returns whether a cutoff time lies in the future, and so rejects a provider's new tokens.
     #[must_use]
-    pub fn latest_ms(&self) -> u64 {
-        self.times.highest()
+    pub fn is_ahead(&self, now_ms: u64) -> bool {
+        self.times.highest() > now_ms + CUTOFF_LEAD_MS_MAX
     }
 
-    /// Returns a copy in which `stand_in_ms` replaces the cutoff times after `limit_ms`.
+    /// Returns the time of the [`StandIn`] that applies.
     #[must_use]
-    pub fn redated(&self, limit_ms: u64, stand_in_ms: u64) -> Self {
+    pub fn stand_in_ms(&self) -> Option<u64> {
+        self.stand_in.filter(|it| it.generation == self.generation()).map(|it| it.ts_ms)
+    }
+
+    /// Returns a copy in which `stand_in_ms` replaces the cutoff times that lie in the future.
+    #[must_use]
+    pub fn redated(&self, now_ms: u64, stand_in_ms: u64) -> Self {
         let mut copy = self.clone();
-        copy.times.replace_above(limit_ms, stand_in_ms);
+        copy.times.replace_above(now_ms + CUTOFF_LEAD_MS_MAX, stand_in_ms);
         copy
     }
 

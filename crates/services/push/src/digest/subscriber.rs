@@ -56,7 +56,9 @@ impl Subscriber {
     pub(super) fn address(&self, cutoffs: Option<&Cutoffs>, now_ms: u64) -> Option<&str> {
         let claim = self.claim.as_ref()?;
         let issued = Issued::at(claim.issued_ms);
-        let is_revoked = cutoffs.is_some_and(|it| it.cause(None, issued).is_some());
+        let redated = cutoffs.and_then(|it| Some(it.redated(now_ms, it.stand_in_ms()?)));
+        let is_revoked =
+            redated.as_ref().or(cutoffs).is_some_and(|it| it.cause(None, issued).is_some());
         let is_expired = now_ms / DAY_MS > self.confirmed_day + ADDRESS_DAYS;
         claim.address.as_deref().filter(|_| !is_revoked && !is_expired)
     }
@@ -262,6 +264,12 @@ mod tests {
         let bob = Subscriber { claim, ..Subscriber::default() };
         assert_eq!([30, 31].map(|days| bob.address(None, days * DAY_MS).is_some()), [true, false]);
         let subject = Subject::of(&"demo".parse().unwrap(), &user("bob"));
+        let ahead = |ts_ms| {
+            let mut revocation = TokenRevocation::new(subject.clone(), None, DAY_MS);
+            revocation.stand_in = Some(wire::revocation::StandIn { generation: 1, ts_ms });
+            Cutoffs::from(revocation)
+        };
+        assert_eq!([5, 6].map(|ms| bob.address(Some(&ahead(ms)), 9).is_some()), [true, false]);
         let signed_out = |at_ms| Cutoffs::from(TokenRevocation::new(subject.clone(), None, at_ms));
         assert_eq!([5, 6].map(|ms| bob.address(Some(&signed_out(ms)), 9).is_some()), [true, false]);
     }

@@ -50,13 +50,15 @@ impl StoredLists {
         tenant: &TenantId,
         request: Request,
     ) -> Result<TokenRevocation, Refusal> {
-        let Request { user, device, before_ms, admin, is_remote_removal, postdated } = request;
+        let Request { user, device, before_ms, admin, is_remote_removal, postdated, stand_in } =
+            request;
         let context = &self.0;
         let subject = Subject::of(tenant, &user);
         let mut revocation = TokenRevocation::new(subject, device.as_ref(), before_ms);
         revocation.is_remote_removal = is_remote_removal;
         revocation.postdated = postdated;
-        // Such a request only publishes postdated tokens.
+        revocation.stand_in = stand_in;
+        // Such a request only corrects dates.
         if before_ms == 0 {
             let decision = Decision::TokenRevocation(revocation.clone());
             revocations::add(context, tenant, &revocation).await?;
