@@ -91,6 +91,8 @@ pub(crate) struct Session {
     pub(crate) send_queues: SendQueues,
     typing: Mutex<Typing>,
     sent_receipts: Mutex<SentReceipts>,
+    /// The number of receipts that wait for an unavailable home to confirm its head.
+    pub(crate) retrying_receipts: AtomicU32,
     pub(crate) read_gate: Mutex<ReadGate>,
     /// `None` until they have been read from the user's own stream.
     privacy_settings: Mutex<Option<Arc<PrivacySettings>>>,
@@ -150,6 +152,7 @@ impl Session {
             send_queues: SendQueues::default(),
             typing: Mutex::default(),
             sent_receipts: Mutex::default(),
+            retrying_receipts: AtomicU32::new(0),
             read_gate: Mutex::default(),
             privacy_settings: Mutex::default(),
         }

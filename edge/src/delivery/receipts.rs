@@ -18,6 +18,21 @@ use crate::route::{self, OwnerRequest, Route};
 
 /// A head that is reported within this time counts as the head at the arrival of a receipt.
 const HEAD_WAIT: Duration = Duration::from_secs(1);
+/// Maximum number of a session's receipts whose failed check is retried.
+const RETRYING_MAX: u32 = 1_024;
+
+/// When a receipt arrived, by both clocks.
+#[derive(Clone, Copy)]
+struct Arrival {
+    at: Instant,
+    unix_ms: u64,
+}
+
+impl Arrival {
+    fn now() -> Self {
+        Self { at: Instant::now(), unix_ms: unix_ms() }
+    }
+}
 
 /// Returns the command for a user stream that clears the `marked_unread` setting.
 pub(crate) fn clear_mark(conversation: ConversationId) -> UserCommand {
@@ -49,17 +64,25 @@ pub(crate) async fn limit_to_head(
     id: ConversationId,
     seq: u64,
 ) -> Result<u64, Refusal> {
-    let (arrived, arrived_ms) = (Instant::now(), unix_ms());
+    check(route, actor, id, seq, Arrival::now()).await?.ok_or_else(route::unavailable)
+}
+
+/// Like [`limit_to_head`], but returns `None` if the receipt would cover a later message.
+async fn check(
+    route: &Arc<Route<Dispatcher>>,
+    actor: &Actor,
+    id: ConversationId,
+    seq: u64,
+    arrival: Arrival,
+) -> Result<Option<u64>, Refusal> {
     let seq = seq.min(read_head(route, actor, id).await?);
-    if seq == 0 || arrived.elapsed() <= HEAD_WAIT {
-        return Ok(seq);
+    if seq == 0 || arrival.at.elapsed() <= HEAD_WAIT {
+        return Ok(Some(seq));
     }
     let answer = route.query(id, Some(actor.clone()), Query::message_after(seq - 1)).await?;
     let Answer::History { messages, .. } = answer else { return Err(internal()) };
-    if messages.first().is_some_and(|last| last.ts_ms >= arrived_ms) {
-        return Err(route::unavailable());
-    }
-    Ok(seq)
+    let is_later = messages.first().is_some_and(|last| last.ts_ms > arrival.unix_ms);
+    Ok((!is_later).then_some(seq))
 }
 
 impl Dispatcher {
@@ -71,7 +94,8 @@ impl Dispatcher {
         head_seq.unwrap_or(0)
     }
 
-    /// Sends a session's receipt, as far as its messages are known to exist.
+    /// Sends a session's receipt, as far as its messages are known to exist. The rest is checked at
+    /// the home, with retries until the session ends.
     pub(crate) fn send_receipt(
         self: &Arc<Self>,
         session: &Arc<Session>,
@@ -84,10 +108,26 @@ impl Dispatcher {
         if seq <= known {
             return self.forward_receipt(session, conversation, kind, seq);
         }
-        let (dispatcher, session) = (self.clone(), session.clone());
+        let (dispatcher, session, arrival) = (self.clone(), session.clone(), Arrival::now());
         self.route.env.tasks.spawn_until_stop("receipt", async move {
-            let limited = limit_to_head(&dispatcher.route, &session.actor, conversation, seq).await;
-            dispatcher.forward_receipt(&session, conversation, kind, limited.unwrap_or(known));
+            let attempt = || check(&dispatcher.route, &session.actor, conversation, seq, arrival);
+            let mut checked = attempt().await;
+            if known > 0 && !matches!(checked, Ok(Some(_))) {
+                dispatcher.forward_receipt(&session, conversation, kind, known);
+            }
+            let may_retry =
+                session.retrying_receipts.fetch_add(1, Ordering::Relaxed) < RETRYING_MAX;
+            while may_retry
+                && checked.as_ref().is_err_and(|refusal| refusal.code.is_retryable())
+                && !session.outbox.is_closed()
+            {
+                tokio::time::sleep(HEAD_WAIT).await;
+                checked = attempt().await;
+            }
+            session.retrying_receipts.fetch_sub(1, Ordering::Relaxed);
+            if let Ok(Some(seq)) = checked {
+                dispatcher.forward_receipt(&session, conversation, kind, seq);
+            }
         });
     }
 

@@ -129,6 +129,21 @@ async fn a_receipt_beyond_the_head_does_not_cover_a_message_from_during_an_outag
     assert_eq!(first_receipt(&harness).await, 1);
 }
 
+#[tokio::test]
+async fn a_valid_receipt_that_the_edge_cannot_check_is_sent_when_the_home_returns() {
+    let (harness, group) = group_with_a_message().await;
+    let mut bob = harness.session("bob").await;
+    harness.owner.homes().drop_feed = true;
+    harness.send_message("ann", group, "m2", "seen over HTTP");
+    harness.owner.homes().refuse_history = true;
+    send_receipt(&mut bob, group, "read", 2).await;
+    assert_eq!(first_receipt(&harness).await, 1);
+    harness.owner.homes().refuse_history = false;
+    let is_whole = |signal: &Signal| matches!(signal, Signal::Receipt { seq: 2, .. });
+    wait_until("the whole receipt arrives", || harness.owner.homes().signals.iter().any(is_whole))
+        .await;
+}
+
 /// Returns the `seq` of the first receipt that reaches the home.
 async fn first_receipt(harness: &Harness) -> u64 {
     wait_until("a receipt arrives", || !harness.owner.homes().signals.is_empty()).await;
