@@ -3,6 +3,9 @@
 /// Upper bound on the clock skew between an edge and a shard owner. Each clock is off by at most
 /// one minute.
 pub const CLOCK_SKEW_MS: u64 = 150_000;
+/// The part of a gap between two readings of a clock that counts at once. Longer than a night's
+/// downtime, and shorter than a mistake of one day.
+pub const BELIEVED_MS: u64 = 16 * 3_600_000;
 
 /// Returns whether a date is further ahead of `now_ms` than clocks may differ. A clock has then been
 /// set back since the date was written.

@@ -283,7 +283,7 @@ impl Conversation {
                 None => person::load(rows.profile, rows.blocks),
             },
             directory: PeopleIndex::load(rows.listed.iter().map(|row| &row.listed)),
-            table: Table::load(rows.entries.into_iter().map(|row| row.stored)),
+            table: Table::load(rows.entries.into_iter().map(|row| row.stored), head.ts_ms),
             is_split: rows.split.is_some(),
             dedupe,
             targets: Targets::default(),
@@ -344,6 +344,7 @@ impl Conversation {
         self.head_ver = change.ver;
         self.apply_placeholder(&change.event);
         self.last_epoch = self.last_epoch.max(change.epoch);
+        self.table.advance(self.last_ts_ms, change.ts_ms);
         self.last_ts_ms = crate::dates::after(self.last_ts_ms, change.ts_ms);
         if let Some(conflicts) = &mut self.conflicts {
             conflicts.observe(change);

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::dates::BELIEVED_MS;
 use serde::{Deserialize, Serialize};
 use store::{Mark, Store, StoreError};
 use tasks::clock::unix_ms;
@@ -26,8 +27,6 @@ const HOUR_MS: u64 = 3_600_000;
 const LAST_TIME: &str = "last-time";
 /// The precision of that mark.
 const STEP_MS: u64 = HOUR_MS;
-/// Longer than a night's downtime, and shorter than a mistake of one day.
-const BELIEVED_MS: u64 = 16 * HOUR_MS;
 /// A clock that was set back is taken to be right after this time.
 const BEHIND_MS_MAX: u64 = 24 * HOUR_MS;
 const JUMPS_MAX: u64 = 64;

@@ -5,7 +5,7 @@
 //! The limits apply to one conversation. A registry that reaches them may [split](super::split).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use smol_str::SmolStr;
 use wire::change::{Change, Event, Lineage, Stored, StreamPosition, TableEvent};
@@ -14,6 +14,7 @@ use wire::{ConversationKind, ErrorCode};
 
 use super::split::table_full;
 use super::{Conversation, Decision, Outcome};
+use crate::dates::BELIEVED_MS;
 use crate::moving::DecisionContext;
 
 const KEY_BYTES_MAX: usize = 256;
@@ -24,6 +25,8 @@ const KEYS_MAX: usize = 16_384;
 const ENTRIES_MAX: usize = 4 * KEYS_MAX;
 /// Maximum number of expired entries that one write deletes.
 const EXPIRIES_PER_WRITE: usize = 16;
+/// Time for which they stay after a jump of the clock, unless the table needs their room.
+const SPARED_MS: u64 = BELIEVED_MS;
 const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Entries never move, so those of a table that may split can grow in place up to this total.
 const GROWN_BYTES_MAX: usize = 4 * TABLE_BYTES_MAX;
@@ -37,15 +40,35 @@ pub(super) struct Table {
     entries: BTreeMap<SmolStr, Stored>,
     /// The keys of the values that expire, ordered by that time.
     by_expiry: BTreeSet<(u64, SmolStr)>,
+    /// The time that the clock last skipped, perhaps by mistake.
+    skipped: Range<u64>,
     value_count: usize,
     value_bytes: usize,
 }
 
 impl Table {
-    pub(super) fn load(entries: impl Iterator<Item = Stored>) -> Self {
-        let mut table = Self::default();
+    /// `last_ms` is the time of the last change, which may have followed a jump of the clock.
+    pub(super) fn load(entries: impl Iterator<Item = Stored>, last_ms: u64) -> Self {
+        let mut table = Self { skipped: 0..last_ms, ..Self::default() };
         entries.for_each(|stored| table.apply(stored));
         table
+    }
+
+    /// Records the times of two consecutive changes.
+    pub(super) fn advance(&mut self, last_ms: u64, now_ms: u64) {
+        self.skipped = self.skipped_until(last_ms, now_ms);
+    }
+
+    fn skipped_until(&self, last_ms: u64, now_ms: u64) -> Range<u64> {
+        let believed_ms = last_ms.saturating_add(BELIEVED_MS);
+        if last_ms > 0 && now_ms > believed_ms { believed_ms..now_ms } else { self.skipped.clone() }
+    }
+
+    /// Returns whether only a recent jump of the clock has expired an entry.
+    fn is_spared(&self, stored: &Stored, last_ms: u64, now_ms: u64) -> bool {
+        let skipped = self.skipped_until(last_ms, now_ms);
+        now_ms.abs_diff(skipped.end) < SPARED_MS
+            && stored.expires_ms.is_some_and(|ms| skipped.contains(&ms))
     }
 
     pub(super) fn apply(&mut self, stored: Stored) {
@@ -155,7 +178,11 @@ impl Conversation {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
         let present = self.table.present(&write.key);
-        let expired = self.table.expired(&write.key, context.now_ms);
+        let may_split = write.may_split && self.can_split();
+        let mut expired = self.table.expired(&write.key, context.now_ms);
+        if self.table.fits(&write, &[], may_split) {
+            expired.retain(|stored| !self.table.is_spared(stored, self.last_ts_ms, context.now_ms));
+        }
         let redirect = || {
             self.redirect_to_child(context, &write.key, self.expire_entries(context, 0, &expired))
         };
@@ -168,7 +195,6 @@ impl Conversation {
         if write.value.is_none() && present.is_none() {
             return Ok(Decision::AlreadyApplied(Outcome::Noted));
         }
-        let may_split = write.may_split && self.can_split();
         if !self.table.fits(&write, &expired, may_split) {
             return if may_split && present.is_none() { redirect() } else { Err(table_full()) };
         }

@@ -84,11 +84,34 @@ fn expired_and_deleted_keys_make_room_in_a_full_table() {
 #[test]
 fn an_expiry_survives_a_takeover_but_not_a_new_value() {
     let mut first = table();
-    let writes = [expiring("a", 1), write("a", Some("2"), 2, None), expiring("b", 1)];
+    let writes = [expiring("a", NOW), write("a", Some("2"), 2, None), expiring("b", NOW)];
     let decisions = writes.map(|command| run(&mut first, "ann", command));
     let mut next = after_takeover(first.id(), decisions.into());
     run(&mut next, "ann", write("c", Some("1"), 1, None));
     assert_eq!(keys(next.entries("", None, 9)), ("a c".into(), false));
+}
+
+#[test]
+fn writes_after_a_jump_of_the_clock_delete_only_what_was_nearly_due_until_the_next_day() {
+    const DAY_MS: u64 = 86_400_000;
+    let mut table = table();
+    let mut decisions = vec![
+        run(&mut table, "ann", expiring("due", NOW + 1)),
+        run(&mut table, "ann", expiring("later", NOW + 30 * DAY_MS)),
+    ];
+    let write_on_day = |table: &mut Conversation, day: u64, etag| {
+        let command = write("new", Some("1"), etag, None);
+        let decision = table.decide(context(NOW + day * DAY_MS, 1), &actor("ann"), command, None);
+        let Decision::Commit(changes) = &decision else { panic!("{decision:?}") };
+        changes.iter().for_each(|change| table.apply(change, at(1, change.ver)).unwrap());
+        decision
+    };
+    decisions.extend([1, 2].map(|etag| write_on_day(&mut table, 365, etag)));
+    let mut next = after_takeover(table.id(), decisions);
+    write_on_day(&mut next, 365, 3);
+    assert_eq!(keys(next.entries("", None, 9)).0, "later new");
+    write_on_day(&mut next, 366, 4);
+    assert_eq!(keys(next.entries("", None, 9)).0, "new");
 }
 
 fn splitting(command: MeshCommand) -> MeshCommand {
@@ -137,7 +160,7 @@ fn a_split_part_serves_its_own_keys_and_never_takes_one_back() {
 #[test]
 fn a_redirected_write_deletes_the_expired_entries_of_the_parent() {
     let mut part = split_part();
-    let MeshCommand::Write(expiring) = expiring("599", 1) else { unreachable!() };
+    let MeshCommand::Write(expiring) = expiring("599", NOW) else { unreachable!() };
     run(&mut part, "ann", MeshCommand::Write(TableWrite { etag: 2, ..expiring }));
     let decision = run(&mut part, "ann", splitting(write("new", Some("1"), 1, None)));
     assert_eq!(outcome(&decision), (Outcome::Split(part.id().child("new")), 2));
