@@ -82,16 +82,22 @@ async fn deletions_resume_after_a_long_downtime() {
     let group = root.group(&["bob"]).await;
     let seq = root.send(&group, "old").await;
     root.request_ok("PUT", "/v1/retention", json!({"keep_s": DAY_S})).await;
+    let retired = tempfile::tempdir().unwrap();
+    let retired = retired.path().to_str().unwrap();
+    let [older, _] = [(); 2].map(|()| back_up(&mesh, retired));
+    let prune = ["backup", "prune", "--from", retired, "--keep-days", "1"];
     let old = back_up(&mesh, url);
 
     mesh.restart_with_clock("+9600h");
+    assert!(String::from_utf8_lossy(&mesh.run(&prune).stderr).contains("kept 1 expired"));
     let root = admin(&mesh);
     let request = erasure::request(&root, json!({"user_id": "bob"})).await;
     erasure::until_state(&root, &request, "hidden").await;
     mesh.restart_with_clock("+9605h");
     until_expired(&admin(&mesh), &group, seq).await;
     back_up(&mesh, url);
-    assert!(!old.exists());
+    mesh.run_ok(&prune);
+    assert_eq!((old.exists(), older.exists()), (false, false));
 }
 
 #[tokio::test(flavor = "multi_thread")]

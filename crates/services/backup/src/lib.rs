@@ -54,7 +54,7 @@ pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
 pub use options::{CreateOptions, RestoreOptions};
 pub use owner::{NotOwner, check_destination, is_owner};
-pub use prune::{Pruned, has_expired, prune};
+pub use prune::{Pruned, clock_without_store, has_expired, prune};
 pub use repository::{Location, NewFolders, Repository};
 pub use restore::{Repeated, needs_restore, restore};
 pub use segment::Check;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
 use compliance::backup_owner::{Identity, OWNERS};
-use compliance::clock::{Clock, Jump};
+use compliance::clock::Jump;
 use conversation::shard::Lease;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -324,13 +324,6 @@ impl Backup {
     pub fn as_of_ms(&self) -> u64 {
         let latest_ms = tasks::clock::unix_ms() + compliance::decisions::OVERLAP_MS;
         self.chain.iter().map(Manifest::as_of_ms).rfind(|ms| *ms <= latest_ms).unwrap_or_default()
-    }
-
-    /// Returns this machine's clock, as if the zone had been stopped since the backup.
-    #[must_use]
-    pub fn clock(&self) -> Clock {
-        let Manifest { jumps, created_ms, .. } = self.manifest();
-        Clock::after(jumps.clone(), *created_ms, tasks::clock::unix_ms())
     }
 
     /// Opens a backup, by default the newest, and verifies its whole chain.

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use compliance::clock::Clock;
+use compliance::clock::{Clock, Jump};
+use serde::{Deserialize, Serialize};
 
 use crate::manifest::{self, Backup, Manifest};
 use crate::progress::UNFINISHED_AGE_MAX;
@@ -12,12 +13,46 @@ use crate::segment::Check;
 
 /// The object that holds [`Ages::seen_ms`].
 const SEEN: &str = "future-dates";
+/// The object that holds the [`LastReading`].
+const LAST_READING: &str = "last-prune";
 
 /// The outcome of [`prune`].
 pub struct Pruned {
     pub deleted: Vec<String>,
+    /// The number of chains that have expired only by time that the clock has skipped.
+    pub held_back: usize,
     /// Set if the last complete backup was deleted, or will be unless a complete one follows.
     pub warning: Option<String>,
+}
+
+/// The clock of the last command that pruned without the zone's store.
+#[derive(Serialize, Deserialize)]
+struct LastReading {
+    /// The backup that was the newest. A later one has a better record.
+    backup_id: String,
+    jumps: Vec<Jump>,
+    now_ms: u64,
+}
+
+/// Reads this machine's clock, and compares it with that of the newest backup or the last call.
+///
+/// # Errors
+/// Fails if a part of the newest backup is missing.
+pub async fn clock_without_store(repository: &Repository) -> anyhow::Result<Clock> {
+    let newest = Backup::open(repository, None, Check::Sizes).await?;
+    let Manifest { id, jumps, created_ms, .. } = newest.manifest();
+    let stored = repository.get(LAST_READING).await?.unwrap_or_default();
+    let last = serde_json::from_slice::<LastReading>(&stored).ok().filter(|it| it.backup_id == *id);
+    let (jumps, last_ms) = last.map_or((jumps.clone(), *created_ms), |it| (it.jumps, it.now_ms));
+    let clock = Clock::after(jumps, last_ms, tasks::clock::unix_ms());
+    let reading = LastReading {
+        backup_id: id.clone(),
+        jumps: clock.jumps().to_vec(),
+        now_ms: clock.now_ms(),
+    };
+    // A full destination must still be pruned.
+    _ = repository.put(LAST_READING, serde_json::to_vec(&reading)?.into()).await;
+    Ok(clock)
 }
 
 /// The ages of a repository's backups, by their IDs.
@@ -138,5 +173,12 @@ pub async fn prune(
         let time = jiff::Timestamp::from_second(seconds.cast_signed()).unwrap_or_default();
         format!("the last complete backup, {id}, expires at {time}: recover what is missing first")
     });
-    Ok(Pruned { deleted, warning })
+    let is_held_back = |it: &&Manifest| {
+        let wall_age = Duration::from_millis(clock.now_ms().saturating_sub(it.base_ms));
+        it.parent.is_none()
+            && it.base_ms < newest_ms
+            && wall_age > keep
+            && !expired.contains(&it.base_ms)
+    };
+    Ok(Pruned { deleted, held_back: manifests.iter().filter(is_held_back).count(), warning })
 }

@@ -86,6 +86,7 @@ impl Clock {
             let until_ms = jumps.get(index + 1).map_or(now_ms, |next| next.from_ms);
             clock.run(until_ms.saturating_sub(since_ms));
         }
+        jumps.drain(..jumps.len().saturating_sub(JUMPS_MAX as usize));
         Self { jumps, ..clock }
     }
 
@@ -141,6 +142,11 @@ impl Clock {
     /// Returns the time that it is at least, in Unix milliseconds.
     pub(crate) fn earliest_ms(&self) -> u64 {
         self.now_ms.saturating_sub(self.doubted.iter().map(|it| it.end - it.start).sum())
+    }
+
+    /// Returns the time that it is at most, in Unix milliseconds.
+    pub(crate) fn latest_ms(&self) -> u64 {
+        self.now_ms.max(self.reached_ms.unwrap_or(0))
     }
 
     #[must_use]

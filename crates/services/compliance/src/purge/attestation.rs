@@ -54,11 +54,13 @@ pub(super) async fn sign(
     let (world, region) = (&shared.context.world, shared.context.node.region);
     let key = signing::key(shared, tenant).await?;
     let regions: Vec<_> = zone.regions.iter().map(|&id| world.region_name(id)).collect();
+    // A clock that is behind would promise the end of the backups too early.
+    let latest_ms = crate::clock::Clock::of_tenant(shared, tenant).await?.latest_ms();
     for hidden in erasure::hidden(shared, tenant).await? {
         if hidden.attested.contains(&region) || !batch.ids.contains(&hidden.id.to_string()) {
             continue;
         }
-        let purged_ms = conversation::dates::after(hidden.hidden_ms, unix_ms());
+        let purged_ms = conversation::dates::after(hidden.hidden_ms, unix_ms().max(latest_ms));
         let mut claims = json!({
             "tenant": tenant,
             "erasure_id": hidden.id,
