@@ -17,8 +17,8 @@ import { sleep, withTimeout } from "./waiting.ts";
 
 /** Timeout for one attempt. Longer than an edge waits for a shard takeover. */
 const ATTEMPT_MS = 20_000;
-/** The time left to an attempt once another edge is preferred. Its own may have gone silent. */
-const REPLACED_MS = 1_000;
+/** An edge that another has replaced counts as silent if it does not respond within this time. */
+const SILENCE_MS = 2_000;
 const WITHOUT_TOKEN = ["/v1/config", "/v1/dev/token"];
 
 interface Input {
@@ -52,15 +52,20 @@ export class Http {
 
   /**
    * Tries these edges first. The edge of the user's session can respond from its own region.
-   * Requests that wait at the edge that was first until now are repeated at the new one.
+   * Requests that wait at the edge that was first until now move too, if that one is silent.
    */
   prefer(...edges: string[]): void {
     const [replaced] = this.#edges;
     this.#edges = [...new Set([...edges, ...this.#edges])].slice(0, EDGES_MAX);
-    if (replaced === this.#edges[0]) return;
-    for (const [stop, edge] of this.#attempts) {
-      if (edge === replaced) void sleep(REPLACED_MS, stop.signal).then(() => stop.abort());
-    }
+    const waiting = [...this.#attempts].filter(([, edge]) => edge === replaced);
+    if (replaced === this.#edges[0] || waiting.length === 0) return;
+    // An attempt at an edge that responds goes on, because a repeat could take effect twice.
+    const { fetch } = this.#settings;
+    withTimeout(SILENCE_MS, undefined, (signal) =>
+      fetch(`${replaced}/v1/config`, { signal }),
+    ).catch(() => {
+      for (const [stop] of waiting) stop.abort();
+    });
   }
 
   /** Returns a client with which an application's backend (`app:`) acts as this user. */
@@ -113,7 +118,7 @@ export class Http {
               signal: stop.signal,
             };
             return request(this.#settings.fetch, attempt);
-          });
+          }).finally(() => this.#attempts.delete(stop));
         } catch (thrown) {
           if (input.signal?.aborted) throw input.signal.reason;
           const error = asHearthError(thrown);
@@ -127,7 +132,6 @@ export class Http {
           if (error.code === "unreachable") this.prefer(...this.#edges.filter((it) => it !== edge));
           rotation.avoid(edge, stop.signal.aborted ? this.#edges.slice(0, 1) : error.alternatives);
         } finally {
-          this.#attempts.delete(stop);
           stop.abort();
         }
       }

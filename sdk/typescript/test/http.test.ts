@@ -96,24 +96,27 @@ test("a backend acts as a user only through the client that `as` returns", async
   expect(users).toEqual(["zo%C3%AB%201%25", null]);
 });
 
-test("a request to a silent edge follows the session to another", async () => {
+test.each([
+  ["a silent edge follows the session to another", true, ["a", "c"]],
+  ["a slow edge that responds is not repeated", false, ["a"]],
+])("a request to %s", async (_, isSilent, expected) => {
   const requests: string[] = [];
   const http = new Http({
     edges: ["http://a", "http://b"],
     fetch: (url, init) =>
       new Promise((resolve, reject) => {
-        requests.push(new URL(String(url)).host);
-        if (String(url).startsWith("http://c")) resolve(Response.json(1));
+        const { host, pathname } = new URL(String(url));
+        if (pathname !== "/v1/config") requests.push(host);
+        if (host === "c" || (pathname === "/v1/config" && !isSilent)) resolve(Response.json(1));
         init?.signal?.addEventListener("abort", () => reject(new Error("aborted")));
       }),
   });
-  const response = http.get("/v1/inbox");
-  await vi.advanceTimersByTimeAsync(2_000);
+  void http.post("/v1/bots", { body: { name: "Echo" } });
+  await vi.advanceTimersByTimeAsync(3_000);
   http.prefer("http://a", "http://c");
-  await vi.advanceTimersByTimeAsync(2_000);
+  await vi.advanceTimersByTimeAsync(3_000);
   expect(requests).toEqual(["a"]);
   http.prefer("http://c");
-  await vi.advanceTimersByTimeAsync(2_000);
-  expect(requests).toEqual(["a", "c"]);
-  expect(await response).toBe(1);
+  await vi.advanceTimersByTimeAsync(3_000);
+  expect(requests).toEqual(expected);
 });

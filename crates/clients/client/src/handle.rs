@@ -23,7 +23,8 @@ use crate::e2ee::{Device, Parts};
 use crate::events::Queue;
 use crate::nearest::Nearest;
 use crate::presence::Presences;
-use crate::service::{Draft, Follows, Inputs, Receipts, Service, State, Typing};
+use crate::service::{Draft, Follows, Inputs, Receipts, Service, Typing};
+use crate::state::State;
 use crate::{Ack, Http, Options, SendError};
 
 /// A client for one user on one device. Cheap to clone. The connection closes when the last clone

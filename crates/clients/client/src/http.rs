@@ -39,7 +39,7 @@ use wire::client::http::{Problem, StreamTokenRequest, StreamTokenResponse};
 use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
-use crate::service::State;
+use crate::state::State;
 use crate::{Ack, Endpoints, Tokens, Trust};
 pub(crate) use encryption::{Encryption, NO_KEYS, conceal, conceal_message};
 pub use hooks::{Bot, DeliveryError, Hook, Subscription, SubscriptionTest};
@@ -52,8 +52,8 @@ pub(crate) use transport::{CallResult, Transport};
 
 /// Timeout of one attempt at one edge. Longer than an edge waits for a shard takeover.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
-/// The time left to an attempt once the session has left its edge, which may have gone silent.
-const REPLACED_TIMEOUT: Duration = Duration::from_secs(1);
+/// An edge that the session has left counts as silent if it does not respond within this time.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An error from an HTTP request.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -400,20 +400,20 @@ impl Http {
         })
     }
 
-    /// Completes soon after a session has started at an edge other than `url`. Returns `None` if
-    /// there is no session to follow.
+    /// Completes when a session has started at another edge and `url` is silent. An attempt at an
+    /// edge that responds goes on, because a repeat could take effect twice. Returns `None` if there
+    /// is no session to follow.
     async fn replaced(&self, url: &str) -> Option<Outcome> {
         let mut session = self.session.clone()?;
         session.mark_unchanged();
         let edge = loop {
             session.changed().await.ok()?;
-            if let State::Connected { edge, .. } = &*session.borrow()
-                && edge != url
-            {
-                break edge.clone();
+            let State::Connected { edge, .. } = session.borrow().clone() else { continue };
+            let probe = || self.transport.call(url, Method::GET, "/v1/config", "", None);
+            if edge != url && timeout(SILENCE_TIMEOUT, probe()).await.is_err() {
+                break edge;
             }
         };
-        sleep(REPLACED_TIMEOUT).await;
         let reason = "no response, and the session has moved".to_owned();
         Some(Outcome::Elsewhere { reason, alternatives: vec![edge], retry_after: None })
     }

@@ -71,6 +71,7 @@ mod presence;
 mod rotation;
 mod send_error;
 mod service;
+mod state;
 mod token_guard;
 mod trust;
 
@@ -83,6 +84,6 @@ pub use login::Login;
 pub use options::{Options, Read};
 pub use position::Position;
 pub use send_error::SendError;
-pub use service::State;
+pub use state::State;
 pub use trust::{Trust, TrustError};
 pub use wire::client::event::AckPayload as Ack;

@@ -32,6 +32,7 @@ use crate::outbox::Outbox;
 use crate::position::FirstSession;
 use crate::presence::Presences;
 use crate::rotation::Rotation;
+use crate::state::State;
 use crate::{Ack, Options, SendError};
 pub(crate) use receipts::Receipts;
 use session::{SessionEnd, Successor};
@@ -45,31 +46,6 @@ const EXPIRED_GRACE: [Duration; 2] = [Duration::from_secs(3), Duration::from_sec
 const STABLE_MIN: Duration = Duration::from_secs(1);
 /// Upper bound on the retry delay that an edge can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
-
-/// The state of a client's connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum State {
-    /// The client is connecting to an edge.
-    Connecting,
-    /// A session is established.
-    Connected {
-        /// The name of the edge's region.
-        region: String,
-        /// The URL of the edge.
-        edge: String,
-    },
-    /// The client is disconnected and waiting to retry.
-    Waiting {
-        /// The reason the last attempt or session failed.
-        why: String,
-    },
-    /// The client has stopped permanently.
-    Closed {
-        /// Human-readable reason.
-        why: String,
-    },
-}
 
 /// The inputs from the client handle to the connection task.
 pub(crate) struct Inputs {
