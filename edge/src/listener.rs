@@ -43,8 +43,8 @@ use service::RequestService;
 use tls::{HttpVersion, Tls, TlsTerminator};
 
 /// Maximum size of a request head. A token may take 8 KiB, and a list of user IDs 26 KiB before it
-/// is percent-encoded. hyper accepts no longer URL.
-const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// is percent-encoded. hyper checks this between reads, so it may accept up to about twice as much.
+const HEAD_BYTES_MAX: usize = 48 * 1024;
 /// Delay after an accept error, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Under load, at least one connection is accepted per interval on average.
