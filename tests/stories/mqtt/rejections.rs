@@ -155,6 +155,14 @@ async fn a_version_3_pipeline_stores_exactly_the_messages_that_it_acknowledges()
         let acknowledged: Vec<_> = bob.until_closed().await.iter().map(|it| it.id).collect();
         assert_eq!(acknowledged, [Some(1)]);
     }
+    // A stored subscription to `u` covers a retransmission that precedes any SUBSCRIBE.
+    let connect = Connect::new(4, "persistent", &chat.bob).persistent();
+    let (mut bob, _) = Mqtt::session(&address(&mesh, 0), &connect).await;
+    bob.subscribe(&[("u", 1)]).await;
+    bob.disconnect().await;
+    let (mut bob, _) = Mqtt::session(&address(&mesh, 0), &connect).await;
+    bob.send(&chat.topic, &[], b"").await;
+    bob.next_event("error").await;
     assert_eq!(chat.bodies(2).await, ["a", "b"]);
 }
 
