@@ -13,6 +13,7 @@ use conversation::projection::{
 use conversation::visibility::Viewer;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::Instant;
+use wire::change::Recorded;
 use wire::limits::MENTIONS_COUNTED;
 use wire::message::Message;
 use wire::{ConversationId, ConversationKind, UserId};
@@ -23,7 +24,7 @@ use crate::contract::{InboxLine, Projections as _, StoreError};
 /// The search for messages that do not count ends after this many that do, so a lower unread count
 /// is exact.
 const COUNTED_MAX: usize = 2_048;
-/// Number of bytes that the search may read for each line. Further reads use the [`Reserve`].
+/// Number of bytes that each search may read for a line. Further reads use the [`Reserve`].
 const SCAN_BYTES_PER_LINE: usize = 1024 * 1024;
 /// A short message is charged this many bytes.
 const MESSAGE_BYTES_MIN: usize = 512;
@@ -36,11 +37,9 @@ const BLOCKED_LOOKUPS_MAX: usize = 32;
 const SCAN_PAGE: u64 = 128;
 /// Number of buckets searched for mentions.
 const BUCKETS_MAX: usize = 4;
-/// Maximum number of reads that check whether messages still mention the user. Consecutive messages
-/// share a read.
-const MENTION_READS_MAX: usize = 256;
-/// Those checks also end once they have read this many bytes.
-const MENTION_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// A read that checks for mentions is charged at least this many bytes. Consecutive messages share
+/// a read.
+const MENTION_READ_BYTES_MIN: usize = 4 * 1024;
 
 /// See the fields of [`wire::command::InboxPreview`].
 pub(super) struct Counts {
@@ -63,6 +62,21 @@ impl Reserve {
     pub(super) fn charge(&self, bytes: usize) -> bool {
         self.used_bytes.fetch_add(bytes, Ordering::Relaxed) < RESERVE_BYTES
             && Instant::now() < self.deadline
+    }
+}
+
+/// The reads of one search in one line.
+struct Scan<'a> {
+    bytes: usize,
+    reserve: &'a Reserve,
+}
+
+impl Scan<'_> {
+    /// Charges a read, and returns whether another may follow.
+    fn charge(&mut self, changes: &[Recorded], bytes_min: usize) -> bool {
+        let bytes = changes.iter().map(|change| change.bytes().len()).sum::<usize>().max(bytes_min);
+        self.bytes += bytes;
+        self.bytes < SCAN_BYTES_PER_LINE || self.reserve.charge(bytes)
     }
 }
 
@@ -91,8 +105,8 @@ pub(super) async fn count(
 ) -> Result<Counts, StoreError> {
     let reader = Reader { user, viewer: Viewer { blocked, ..Viewer::member(user) } };
     let (uncounted, skipped) = find_uncounted(rows, &reader, line, reserve).await?;
-    let in_threads = count_noted_mentions(rows, &reader, line).await?;
-    let others = count_mentions(rows, &reader, line, &uncounted).await?;
+    let in_threads = count_noted_mentions(rows, &reader, line, reserve).await?;
+    let others = count_mentions(rows, &reader, line, &uncounted, reserve).await?;
     let mentions = MENTIONS_COUNTED.min(in_threads + others);
     let narrow = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     Ok(Counts { mentions: narrow(mentions), uncounted: narrow(uncounted.len() + skipped) })
@@ -110,7 +124,8 @@ async fn find_uncounted(
     let last_skipped_seq = if line.skips_replies { line.last_reply_seq } else { 0 };
     let mut skipped = 0;
     let mut to = last_seq.max(last_skipped_seq).min(line.head_seq());
-    let (mut uncounted, mut counted, mut bytes) = (HashSet::new(), 0, 0);
+    let (mut uncounted, mut counted) = (HashSet::new(), 0);
+    let mut scan = Scan { bytes: 0, reserve };
     while to > line.read_seq && counted < COUNTED_MAX {
         let from = to.saturating_sub(SCAN_PAGE).max(line.read_seq) + 1;
         let page = rows.messages(line.conversation, from, to).await?;
@@ -122,10 +137,7 @@ async fn find_uncounted(
                 uncounted.insert(message.seq);
             }
         }
-        let page_bytes: usize = page.iter().map(|change| change.bytes().len()).sum();
-        let page_bytes = page_bytes.max(SCAN_PAGE as usize * MESSAGE_BYTES_MIN);
-        bytes += page_bytes;
-        if bytes >= SCAN_BYTES_PER_LINE && !reserve.charge(page_bytes) {
+        if !scan.charge(&page, SCAN_PAGE as usize * MESSAGE_BYTES_MIN) {
             break;
         }
         to = from - 1;
@@ -170,10 +182,13 @@ async fn last_blocked_seq(
     Ok(last_seq)
 }
 
-/// Returns whether a message mentions the user, unless they have read or unfollowed its thread.
-fn is_open_mention(reader: &Reader<'_>, line: &InboxLine, message: &Message) -> bool {
-    let dismissed_seq = message.draft.thread.and_then(|root| line.threads.dismissed.get(&root));
-    reader.is_mentioned(message) && dismissed_seq.is_none_or(|seq| message.seq > *seq)
+/// Counts the messages that mention the user, unless they have read or unfollowed their thread.
+fn open_mentions(reader: &Reader<'_>, line: &InboxLine, changes: &[Recorded]) -> usize {
+    let is_open = |message: &&Message| {
+        let dismissed_seq = message.draft.thread.and_then(|root| line.threads.dismissed.get(&root));
+        reader.is_mentioned(message) && dismissed_seq.is_none_or(|seq| message.seq > *seq)
+    };
+    changes.iter().filter_map(|change| change.event.message()).filter(is_open).count()
 }
 
 /// Counts the unread mentions in threads that the user's stream has recorded. The conversation's
@@ -182,23 +197,16 @@ async fn count_noted_mentions(
     rows: &impl Rows,
     reader: &Reader<'_>,
     line: &InboxLine,
+    reserve: &Reserve,
 ) -> Result<usize, StoreError> {
-    let seqs: Vec<u64> = line
-        .threads
-        .mentions
-        .range(line.first_seq..)
-        .rev()
-        .map(|(seq, _)| *seq)
-        .take(MENTION_READS_MAX)
-        .collect();
-    let mut count = 0;
+    let noted = line.threads.mentions.range(line.first_seq..);
+    let seqs: Vec<u64> = noted.rev().map(|(seq, _)| *seq).collect();
+    let (mut count, mut scan) = (0, Scan { bytes: 0, reserve });
     for batch in seqs.chunks(MENTIONS_COUNTED) {
-        for change in scattered_messages(rows, line.conversation, batch).await? {
-            count += usize::from(
-                change.event.message().is_some_and(|it| is_open_mention(reader, line, it)),
-            );
-        }
-        if count >= MENTIONS_COUNTED {
+        let changes = scattered_messages(rows, line.conversation, batch).await?;
+        count += open_mentions(reader, line, &changes);
+        if count >= MENTIONS_COUNTED || !scan.charge(&changes, batch.len() * MENTION_READ_BYTES_MIN)
+        {
             break;
         }
     }
@@ -212,10 +220,11 @@ async fn count_mentions(
     reader: &Reader<'_>,
     line: &InboxLine,
     uncounted: &HashSet<u64>,
+    reserve: &Reserve,
 ) -> Result<usize, StoreError> {
     let (id, after_seq) = (line.conversation, line.read_seq);
     let mut to = line.head_seq().min(line.last_mention_seq.max(line.last_mention_all_seq));
-    let (mut count, mut reads, mut bytes) = (0, 0, 0);
+    let (mut count, mut scan) = (0, Scan { bytes: 0, reserve });
     for _ in 0..BUCKETS_MAX {
         if to <= after_seq {
             break;
@@ -232,15 +241,10 @@ async fn count_mentions(
             let runs = batch.chunk_by(|seq, next| seq + 1 == *next);
             let pages: Vec<_> =
                 runs.map(|run| rows.messages(id, run[0], run[run.len() - 1])).collect();
-            reads += pages.len();
-            for change in stream::iter(pages).buffered(CONCURRENT_READS_MAX).try_concat().await? {
-                bytes += change.bytes().len();
-                count += usize::from(
-                    change.event.message().is_some_and(|it| is_open_mention(reader, line, it)),
-                );
-            }
-            if count >= MENTIONS_COUNTED || reads >= MENTION_READS_MAX || bytes >= MENTION_BYTES_MAX
-            {
+            let bytes_min = pages.len() * MENTION_READ_BYTES_MIN;
+            let changes = stream::iter(pages).buffered(CONCURRENT_READS_MAX).try_concat().await?;
+            count += open_mentions(reader, line, &changes);
+            if count >= MENTIONS_COUNTED || !scan.charge(&changes, bytes_min) {
                 return Ok(count.min(MENTIONS_COUNTED));
             }
         }

@@ -260,6 +260,21 @@ async fn counts_are_exact_behind_many_or_long_messages_of_a_blocked_user() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn scattered_mentions_that_edits_have_removed_do_not_hide_an_older_one() {
+    let mut history = start(ID, "hi".into()).await;
+    let send = |mentions| Step::Send { by: 1, mentions, thread: None, count: 1 };
+    history.step(send(1)).await;
+    for _ in 0..400 {
+        let index = history.messages.len();
+        history.step(send(1)).await;
+        history.amend(index, Amendment::Edit(history.draft(0).into())).await;
+        history.messages[index].mentions = 0;
+        history.step(send(0)).await;
+    }
+    history.check_inbox(0, None).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_posts_of_a_blocked_users_webhook_do_not_count_behind_many_messages() {
     let mut history = start(ID, "hi".into()).await;
     let hook = UserId::new(format!("hook:{}", user(1).hook_id("0123456789abcdef"))).unwrap();
