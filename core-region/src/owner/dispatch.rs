@@ -218,7 +218,7 @@ impl Dispatch {
             }
             OwnerRequest::Unwatch { conversation } => self.feed.unwatch(&from, &conversation),
             OwnerRequest::Signal { .. }
-                if message_lookup::required_message(entry, &request).is_some() =>
+                if message_lookup::required_message(entry, &request, lookup).is_some() =>
             {
                 if !matches!(lookup, Lookup::ColdUnavailable) {
                     return defer(from, request, lookup);
@@ -296,7 +296,7 @@ impl Dispatch {
             return Ok(());
         }
         if conflict_lookup::required_batch(entry, &input.request).is_some()
-            || message_lookup::required_message(entry, &input.request).is_some()
+            || message_lookup::required_message(entry, &input.request, lookup).is_some()
         {
             return Err(QueuedRequest { input, lookup });
         }

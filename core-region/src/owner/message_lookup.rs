@@ -51,8 +51,8 @@ impl MessageLookups {
         ticket: u64,
     ) -> Option<Fetch> {
         let entry = slot.entry.as_ref()?;
-        let request = &slot.queue.get_mut(ticket)?.input.request;
-        let needed = required_message(entry, request)?;
+        let queued = slot.queue.get_mut(ticket)?;
+        let needed = required_message(entry, &queued.input.request, queued.lookup)?;
         if !entry.has_projected(needed.seq) {
             if let Some(last_slot) = entry.last_slot {
                 self.projected.request(last_slot.next());
@@ -102,7 +102,8 @@ impl MessageLookups {
         }
         for ticket in queue.tickets() {
             if let Some(queued) = queue.get_mut(ticket)
-                && required_message(entry, &queued.input.request).as_ref() == Some(&needed)
+                && required_message(entry, &queued.input.request, queued.lookup).as_ref()
+                    == Some(&needed)
             {
                 queued.lookup = Lookup::ColdUnavailable;
             }
@@ -198,10 +199,16 @@ async fn read_live_root(
 }
 
 /// Returns the message that must be loaded before the request can be decided, if any.
-pub(super) fn required_message(entry: &Entry, request: &OwnerRequest) -> Option<RequiredMessage> {
+pub(super) fn required_message(
+    entry: &Entry,
+    request: &OwnerRequest,
+    lookup: Lookup,
+) -> Option<RequiredMessage> {
     match request {
         OwnerRequest::Command { actor, command, .. } => {
-            entry.conversation.needs_message(actor, command)
+            let stored = if let Lookup::Done { seen, .. } = lookup { seen } else { None };
+            let first = entry.conversation.needs_first_attempt(actor, command, stored.as_ref());
+            first.or_else(|| entry.conversation.needs_message(actor, command))
         }
         OwnerRequest::Recover { stranded, first_seq, .. } => {
             entry.conversation.needs_message_to_recover(stranded, *first_seq)

@@ -28,6 +28,7 @@ use super::dispatch::Dispatch;
 use super::held_reads::HeldReads;
 use super::message_lookup::required_message;
 use super::moves::Moves;
+use super::queued::Lookup;
 use super::relocation::{Relocation, moved_out};
 use super::requests::Requests;
 use super::shedding::Shedding;
@@ -372,7 +373,7 @@ impl OwnerTask {
             // would fill the shard.
             OwnerRequest::Signal { actor, conversation, signal } => {
                 if let Some(entry) = self.requests.cache.entry(conversation)
-                    && (required_message(entry, &input.request).is_none()
+                    && (required_message(entry, &input.request, Lookup::NotStarted).is_none()
                         || !entry.conversation.location().serves(self.dispatch.decider.shard))
                 {
                     let Dispatch { receipts, feed, decider, .. } = &mut self.dispatch;

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use conversation::dedupe::DEDUPE_RECENT;
 use hearth_core_region::{Core, Limits, Stage};
 use tokio::sync::watch;
-use wire::command::UserCommand;
+use wire::command::{Draft, UserCommand};
 use wire::stream::{NodeRequest, Purpose, StreamEnd};
-use wire::{ConversationId, NodeId, ShardId};
+use wire::{ConversationId, ErrorCode, NodeId, ShardId, UserId};
 
 use super::edge::{Edge, Stream, ack, actor, send};
 use super::harness::{Harness, ONE, THREE, TWO_AT_HOME, eventually, node};
@@ -65,6 +66,28 @@ async fn another_core_takes_over_after_a_crash_and_a_retry_keeps_its_seq() {
         assert_eq!((retried.seq, retried.duplicate), (n + 1, true));
     }
     assert_eq!(edge.history(&ann, id).await, all_ids(80));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_owner_recognizes_a_retry_whose_mention_was_erased_since() {
+    let mut harness = Harness::start(ONE).await;
+    let edge = harness.edge(&node("r1/edge/1"));
+    let (ann, id) = (actor("demo", "ann"), edge.group_in(harness.shard(1, 0)));
+    edge.create(&ann, id, &[]).await;
+    let mention = async |body: &str, user: UserId| {
+        let draft = Draft { mentions: vec![user], ..Draft::text("first".parse().unwrap(), body) };
+        edge.open(id.shard).await.command(&ann, id, UserCommand::Send(draft)).await.unwrap()
+    };
+    ack(mention("hi", UserId::new("bob").unwrap()).await);
+    // The first attempt leaves the cache of recent sends, and a new owner has not read its message.
+    send_all(&edge, id, 0, DEDUPE_RECENT).await;
+    let owner = harness.owner(&id.shard).await;
+    harness.kill(&owner);
+    send_all(&edge, id, DEDUPE_RECENT, 1).await;
+    let retried = ack(mention("hi", UserId::erased()).await);
+    assert_eq!((retried.seq, retried.duplicate), (1, true));
+    let reused = mention("other", UserId::erased()).await.unwrap_err();
+    assert_eq!(reused.code, ErrorCode::ClientMsgIdReused);
 }
 
 #[tokio::test(start_paused = true)]

@@ -50,9 +50,7 @@ impl Conversation {
         let (seq, user) = match command {
             UserCommand::Send(draft) | UserCommand::SendAfter { draft, .. } => {
                 self.role_of(&actor.user)?;
-                let first = self.first_attempt(&actor.user, draft);
-                let first = first.and_then(|it| self.missing_message(it.seq, None));
-                return first.or_else(|| self.missing_root(draft.thread?));
+                return self.missing_root(draft.thread?);
             }
             UserCommand::Amend { seq, amendment, .. } => match amendment {
                 Amendment::Edit(_) | Amendment::Delete => (*seq, None),
@@ -87,6 +85,28 @@ impl Conversation {
         };
         self.role_of(&actor.user)?;
         self.missing_message(seq, user)
+    }
+
+    /// Like [`Conversation::needs_message`], for the message with which a retried send is compared.
+    /// `stored` is the request's entry in the store.
+    #[must_use]
+    pub fn needs_first_attempt(
+        &self,
+        actor: &Actor,
+        command: &Command,
+        stored: Option<&DedupeEntry>,
+    ) -> Option<RequiredMessage> {
+        if let Command::DryRun { command, .. } = command {
+            return self.needs_first_attempt(actor, command, stored);
+        }
+        let Command::User(UserCommand::Send(draft) | UserCommand::SendAfter { draft, .. }) =
+            command
+        else {
+            return None;
+        };
+        let first = self.first_attempt(&actor.user, draft, stored)?;
+        self.role_of(&actor.user)?;
+        self.missing_message(first.seq, None)
     }
 
     /// Unlike other messages, the root of a thread is also loaded after it has expired.
@@ -157,7 +177,7 @@ impl Conversation {
         check_amendment(&amendment)?;
         let fingerprint = fingerprint_of_amendment(seq, &amendment);
         let expected = if let Amendment::Edit(edit) = &amendment {
-            self.fingerprint_of_retry(&actor.user, &edit.draft, |draft| {
+            self.fingerprint_of_retry(&actor.user, &edit.draft, stored, |draft| {
                 fingerprint_of_amendment(
                     seq,
                     &Amendment::Edit(Edit { draft: draft.clone(), ..edit.clone() }),
@@ -254,16 +274,21 @@ impl Conversation {
 
     /// Returns the fingerprint that an earlier attempt of this draft has. Edges replace the mention
     /// of a user who has been erased since, so such a draft is compared with the stored message.
+    /// If that has been replaced, the id alone identifies the retry, as it does after a purge.
     pub(super) fn fingerprint_of_retry(
         &self,
         sender: &UserId,
         draft: &Draft,
+        stored: Option<&DedupeEntry>,
         hash: impl Fn(&Draft) -> u64,
     ) -> u64 {
-        let Some(first) = self.first_attempt(sender, draft) else { return hash(draft) };
+        let Some(first) = self.first_attempt(sender, draft, stored) else { return hash(draft) };
         let Some(Target { meta: Some(sent), .. }) = self.targets.get(first.seq) else {
-            return hash(draft);
+            return if first.seq < self.first_seq { first.fingerprint } else { hash(draft) };
         };
+        if sent.message.revision.is_some() {
+            return first.fingerprint;
+        }
         let mut original = draft.clone();
         let mentions = original.mentions.iter_mut().zip(&sent.message.draft.mentions);
         mentions
@@ -273,10 +298,15 @@ impl Conversation {
         if is_retry { first.fingerprint } else { hash(draft) }
     }
 
-    /// Returns the recent request with the same id as a draft that mentions an erased user.
-    fn first_attempt(&self, sender: &UserId, draft: &Draft) -> Option<&DedupeEntry> {
+    /// Returns the earlier request with the same id as a draft that mentions an erased user.
+    fn first_attempt(
+        &self,
+        sender: &UserId,
+        draft: &Draft,
+        stored: Option<&DedupeEntry>,
+    ) -> Option<DedupeEntry> {
         draft.mentions.iter().find(|user| user.is_erased())?;
-        self.dedupe.find(sender, &draft.client_msg_id)
+        self.dedupe.find(sender, &draft.client_msg_id).or(stored).copied()
     }
 
     /// Returns the number of the next reply in a thread, for a sender who sees the messages from

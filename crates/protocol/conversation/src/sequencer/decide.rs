@@ -322,7 +322,7 @@ impl Conversation {
         }
         check_draft(&draft)?;
         check_not_empty(&draft.body, &draft.attachments)?;
-        let expected = self.fingerprint_of_retry(&actor.user, &draft, fingerprint);
+        let expected = self.fingerprint_of_retry(&actor.user, &draft, stored, fingerprint);
         let duplicate =
             self.find_duplicate(context, actor, &draft.client_msg_id, expected, stored)?;
         if let Some(ack) = duplicate {

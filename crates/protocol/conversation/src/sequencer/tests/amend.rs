@@ -29,7 +29,8 @@ pub(super) fn run_logged(
     by: &str,
     command: Command,
 ) -> Decision {
-    if let Some(needed) = group.needs_message(&actor(by), &command) {
+    let first = group.needs_first_attempt(&actor(by), &command, None);
+    if let Some(needed) = first.or_else(|| group.needs_message(&actor(by), &command)) {
         let generation = group.messages_generation();
         group.load_message(generation, &needed, read(log, &needed));
         assert_eq!(group.needs_message(&actor(by), &command), None);
@@ -346,4 +347,14 @@ fn a_retry_may_differ_only_in_the_mention_of_a_user_who_was_erased_since() {
     send("hello", "bob");
     assert!(ack(&send("hello", "erased:")).duplicate);
     assert_eq!(code(send("other", "erased:")), ErrorCode::ClientMsgIdReused);
+
+    // A later edit leaves no trace of whom the send and the first edit mentioned.
+    let mentioning =
+        |name, mention| Draft { mentions: vec![user(mention)], ..draft(name, "hello") };
+    let first_edit = |mention| amend("e1", 1, Amendment::Edit(mentioning("e1", mention).into()));
+    run_logged(&mut group, &mut log, "ann", first_edit("bob"));
+    run_logged(&mut group, &mut log, "ann", edit("e2", 1, "plain"));
+    for retry in [first_edit("erased:"), UserCommand::Send(mentioning("m", "erased:")).into()] {
+        assert!(ack(&run_logged(&mut group, &mut log, "ann", retry)).duplicate);
+    }
 }
