@@ -1,5 +1,6 @@
 //! Requests from a service to edges.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -44,12 +45,6 @@ impl ServiceContext {
     /// Returns the time since the user last had an attended session, or `None` if no reachable
     /// edge remembers one. Sends a request to every edge that serves the tenant.
     pub async fn idle_ms(&self, tenant: &TenantId, user: &UserId) -> Option<u64> {
-        let zone = self.world.zone_of(tenant)?.id;
-        let mut edges: Vec<_> = self.mesh.membership().borrow().nodes.keys().cloned().collect();
-        edges.retain(|node| {
-            node.role == NodeRole::Edge
-                && self.world.edge_serves(node.region, zone) == ServeDecision::Yes
-        });
         let ask = |edge: NodeId| async move {
             let request =
                 NodeRequest::IdleTime { rid: 1, tenant: tenant.clone(), user: user.clone() };
@@ -57,7 +52,28 @@ impl ServiceContext {
             let reply = tokio::time::timeout(IDLE_TIME_TIMEOUT, reply).await.ok()??;
             if let NodeReply::IdleTime { idle_ms, .. } = reply { idle_ms } else { None }
         };
-        join_all(edges.into_iter().map(ask)).await.into_iter().flatten().min()
+        let edges = self.serving_edges(tenant).into_keys();
+        join_all(edges.map(ask)).await.into_iter().flatten().min()
+    }
+
+    /// Returns a value that changes when an edge of the tenant starts or stops, after which
+    /// [`Self::idle_ms`] may be too high.
+    #[must_use]
+    pub fn edges_fingerprint(&self, tenant: &TenantId) -> u64 {
+        self.serving_edges(tenant).into_values().fold(0, u64::wrapping_add)
+    }
+
+    /// Returns the live edges that serve a tenant, with their incarnations.
+    fn serving_edges(&self, tenant: &TenantId) -> BTreeMap<NodeId, u64> {
+        let Some(zone) = self.world.zone_of(tenant).map(|zone| zone.id) else {
+            return BTreeMap::new();
+        };
+        let members = self.mesh.membership().borrow().clone();
+        let edges = members.nodes.iter().filter(|(node, _)| {
+            node.role == NodeRole::Edge
+                && self.world.edge_serves(node.region, zone) == ServeDecision::Yes
+        });
+        edges.map(|(node, state)| (node.clone(), state.incarnation)).collect()
     }
 
     async fn request_cache_purge(

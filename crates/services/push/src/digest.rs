@@ -79,10 +79,15 @@ pub(crate) async fn add(
     }
     let now_ms = unix_ms();
     let ready_ms = now_ms + delay_ms(&recipient);
+    let edges = recipient.shared.context.edges_fingerprint(&recipient.actor.tenant);
     let add = |pending: Option<Pending>| {
         let mut pending = pending.unwrap_or_else(|| Pending::new(recipient.actor.user.clone()));
+        let was_waiting = pending.due_ms.is_some();
         for &seq in &seqs {
             pending.add(Item { conversation, seq, ready_ms, needs_email, needs_webhook }, now_ms);
+        }
+        if !was_waiting && pending.due_ms.is_some() {
+            pending.streak.edges = Some(edges);
         }
         Ok(Some(pending))
     };
@@ -127,7 +132,8 @@ async fn check(
     }
     let Actor { tenant, user, .. } = &recipient.actor;
     let idle_ms = recipient.shared.context.idle_ms(tenant, user).await.unwrap_or(u64::MAX);
-    let wait_ms = streak.wait_ms(delay_ms(recipient), idle_ms, now_ms);
+    let edges = recipient.shared.context.edges_fingerprint(tenant);
+    let wait_ms = streak.wait_ms(delay_ms(recipient), idle_ms, edges, now_ms);
     if wait_ms > 0 {
         // The user may return and leave again during a long interval.
         return Some(wait_ms.min(delay_ms(recipient)));

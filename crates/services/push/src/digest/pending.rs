@@ -39,23 +39,31 @@ pub(super) struct Item {
 pub(super) struct Streak {
     count: u32,
     last_ms: u64,
+    /// The fingerprint of the edges when the user could last have been present. `None` once their
+    /// absence is certain, so that frequent restarts cannot postpone a digest for ever.
+    #[serde(default)]
+    pub(super) edges: Option<u64>,
 }
 
 impl Streak {
     /// Returns the time until another digest may be sent. The interval doubles with each one, and
     /// starts over after the user's return or a long silence.
-    pub(super) fn wait_ms(&mut self, delay_ms: u64, idle_ms: u64, now_ms: u64) -> u64 {
+    pub(super) fn wait_ms(&mut self, delay_ms: u64, idle_ms: u64, edges: u64, now_ms: u64) -> u64 {
+        // Only an edge's memory has the end of a session, which may have lasted until it stopped.
+        let may_be_forgotten = self.edges.is_some_and(|known| known != edges);
+        let absent_ms = if may_be_forgotten { 0 } else { idle_ms };
+        self.edges = (idle_ms < delay_ms).then_some(edges);
         let elapsed_ms = now_ms.abs_diff(self.last_ms);
         if elapsed_ms > idle_ms.min(2 * INTERVAL_MS_MAX) {
             self.count = 0;
         }
         let interval_ms = self.count.checked_sub(1).map_or(0, |count| delay_ms << count.min(16));
         let backoff_ms = interval_ms.min(INTERVAL_MS_MAX).saturating_sub(elapsed_ms);
-        backoff_ms.max(delay_ms.saturating_sub(idle_ms))
+        backoff_ms.max(delay_ms.saturating_sub(absent_ms))
     }
 
     pub(super) fn record(&mut self, now_ms: u64) {
-        *self = Self { count: self.count + 1, last_ms: now_ms };
+        *self = Self { count: self.count + 1, last_ms: now_ms, edges: None };
     }
 }
 
@@ -132,13 +140,23 @@ mod tests {
     fn the_interval_doubles_until_the_user_returns() {
         let (mut streak, mut now_ms) = (Streak::default(), 0);
         let waits = [(); 8].map(|()| {
-            let wait_ms = streak.wait_ms(900_000, u64::MAX, now_ms);
+            let wait_ms = streak.wait_ms(900_000, u64::MAX, 0, now_ms);
             now_ms += wait_ms;
             streak.record(now_ms);
             wait_ms / 60_000
         });
         assert_eq!(waits, [0, 15, 30, 60, 120, 240, 480, 480]);
-        assert_eq!(streak.wait_ms(900_000, 100_000, now_ms + 200_000), 800_000);
+        assert_eq!(streak.wait_ms(900_000, 100_000, 0, now_ms + 200_000), 800_000);
+    }
+
+    #[test]
+    fn an_absence_starts_over_once_if_an_edge_may_have_forgotten_the_user() {
+        let (mut streak, unknown) = (Streak::default(), u64::MAX);
+        for (idle_ms, edges, wait_ms) in
+            [(0, 1, 900), (unknown, 2, 900), (unknown, 3, 0), (800, 3, 100), (900, 3, 0)]
+        {
+            assert_eq!(streak.wait_ms(900, idle_ms, edges, 0), wait_ms, "{idle_ms} at {edges}");
+        }
     }
 
     #[test]
@@ -160,7 +178,7 @@ mod tests {
         pending.add(Item { ready_ms: AHEAD_MS, ..item(id, 1) }, AHEAD_MS);
         pending.add(item(id, 2), 2);
         assert_eq!((pending.due_ms, pending.items[0].ready_ms), (Some(902), 902));
-        assert_eq!(pending.streak.wait_ms(900, u64::MAX, 902), 0);
+        assert_eq!(pending.streak.wait_ms(900, u64::MAX, 0, 902), 0);
     }
 
     #[test]
