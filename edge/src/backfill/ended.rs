@@ -14,7 +14,7 @@ use tasks::clock::unix_ms;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use wire::ConversationId;
-use wire::change::{Event, HistoryVisibility};
+use wire::change::{Change, Event, HistoryVisibility, Recorded};
 use wire::client::request::SyncAfter;
 use wire::command::{Answer, Delivery, Query, Refusal};
 use wire::limits::{HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
@@ -212,19 +212,30 @@ impl Backfills {
         start: u64,
         until_ver: u64,
     ) -> Result<Option<u64>, Refusal> {
+        let user = &session.actor.user;
+        let found = self.next_join_or_removal(session, id, start, until_ver).await?;
+        Ok(found.map(|it| if it.adds(user) { it.ver.saturating_sub(1) } else { start }))
+    }
+
+    /// Returns the first change after `start` that adds or removes the session's user. The search
+    /// ends at `until_ver`, or at the limit of a `sync`.
+    pub(super) async fn next_join_or_removal(
+        &self,
+        session: &Session,
+        id: ConversationId,
+        start: u64,
+        until_ver: u64,
+    ) -> Result<Option<Recorded>, Refusal> {
+        let user = &session.actor.user;
+        let is_own = |change: &Change| change.adds(user) || change.removes(user);
         let end = until_ver.min(start.saturating_add(session.sync_changes_max()));
         let mut ver = start;
         while ver < end {
             let page = changes(&self.route, id, ver, HISTORY_PAGE_MAX).await?;
-            for Delivery { change, .. } in &page {
-                if change.adds(&session.actor.user) {
-                    return Ok(Some(change.ver.saturating_sub(1)));
-                }
-                if change.removes(&session.actor.user) {
-                    return Ok(Some(start));
-                }
-            }
             ver = page.last().map_or(end, |last| last.change.ver);
+            if let Some(found) = page.into_iter().find(|it| is_own(&it.change)) {
+                return Ok(Some(found.change));
+            }
         }
         Ok(None)
     }

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::delivery::Deliverable as _;
 use conversation::visibility::former::needs_membership;
+use wire::change::Recorded;
 use wire::command::{Answer, Query, Refusal};
 use wire::limits::{
     ATTACHMENTS, BODY_BYTES, MEDIA_NAME_BYTES, MEDIA_TYPE_BYTES, MENTIONS, META_BYTES, NAME_BYTES,
@@ -87,16 +89,15 @@ async fn clearance(
     text_ver: Option<u64>,
 ) -> Result<Clearance, Refusal> {
     let actor = &session.actor;
-    let needs_check = if let Answer::History { messages, .. } = page {
-        messages.iter().any(|change| needs_membership(change, &actor.user))
+    let needs_check = |change: &&Recorded| needs_membership(change, &actor.user);
+    let first = if let Answer::History { messages, .. } = page {
+        messages.iter().find(needs_check)
     } else if let Answer::Changes { changes, .. } = page {
-        changes.iter().any(|delivery| needs_membership(&delivery.change, &actor.user))
+        changes.iter().map(|delivery| &delivery.change).find(needs_check)
     } else {
-        false
+        None
     };
-    if !needs_check {
-        return Ok(Clearance::Granted);
-    }
+    let Some(first_ver) = first.map(|change| change.ver) else { return Ok(Clearance::Granted) };
     if let Some(ver) = text_ver
         && let Some(first_seq) = first_seq_from_feed(backfills, session, conversation, ver).await
     {
@@ -107,11 +108,31 @@ async fn clearance(
             Ok(Clearance::Member { first_seq: visibility.first_seq(joined_seq) })
         }
         Ok(_) => Err(internal()),
-        Err(refusal) if refusal.code.is_retryable() || refusal.code == ErrorCode::Internal => {
-            Err(refusal)
+        Err(refusal) if is_transient(&refusal) => Err(refusal),
+        Err(_) => {
+            let left_ms = find_left_ms(backfills, session, conversation, first_ver).await?;
+            Ok(Clearance::Former { left_ms })
         }
-        Err(_) => Ok(Clearance::Former { left_ms: 0 }),
     }
+}
+
+/// Returns the time of the removal that follows the change `ver`, or 0 unless that change is known
+/// to belong to a membership.
+async fn find_left_ms(
+    backfills: &Backfills,
+    session: &Session,
+    conversation: ConversationId,
+    ver: u64,
+) -> Result<u64, Refusal> {
+    match Box::pin(backfills.next_join_or_removal(session, conversation, ver, u64::MAX)).await {
+        Ok(Some(change)) if change.removes(&session.actor.user) => Ok(change.ts_ms),
+        Err(refusal) if is_transient(&refusal) => Err(refusal),
+        Ok(_) | Err(_) => Ok(0),
+    }
+}
+
+fn is_transient(refusal: &Refusal) -> bool {
+    refusal.code.is_retryable() || refusal.code == ErrorCode::Internal
 }
 
 /// Returns the user's first visible message, if the feed shows that they were still a member at

@@ -7,7 +7,7 @@ use serde_json::json;
 use wire::change::Setting;
 use wire::command::{Query, UserCommand};
 
-use crate::harness::{Harness, wait_until};
+use crate::harness::{Harness, now_ms, wait_until};
 
 fn seq(frame: &serde_json::Value) -> u64 {
     frame["payload"]["seq"].as_u64().unwrap()
@@ -310,6 +310,25 @@ async fn current_text_is_withheld_before_a_removal_reaches_the_users_stream() {
         assert_eq!(bob.next_of("message.new").await["payload"]["body"], "inside");
         bob.next_of("conversation.left").await;
     }
+}
+
+#[tokio::test]
+async fn a_removed_reader_loses_only_the_messages_that_were_edited_after_the_removal() {
+    let harness = Harness::start().await;
+    harness.owner.homes().drop_leaves = true;
+    let group = harness.group("ann", &["bob"]);
+    let mut bob = harness.session("bob").await;
+    harness.owner.homes().drop_feed = true;
+    harness.send_message("ann", group, "m1", "before");
+    harness.send_message("ann", group, "m2", "after");
+    harness.owner.homes().mark_edited(group, 1, now_ms() - 1);
+    harness.change_members("ann", group, &[], &["bob"]);
+    harness.owner.homes().mark_edited(group, 2, now_ms());
+    harness.owner.homes().drop_feed = false;
+    harness.owner.homes().end_streams();
+    assert_eq!(bob.next_of("message.new").await["payload"]["body"], "before");
+    assert_eq!(bob.next_of("message.new").await["payload"]["deleted"], true);
+    bob.next_of("conversation.left").await;
 }
 
 #[tokio::test]

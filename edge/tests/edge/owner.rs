@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use topology::World;
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Delivery, InboxCursor, MeshCommand, Query, Refusal};
+use wire::message::Revision;
 use wire::receipt::Receipt;
 use wire::signal::Signal;
 use wire::stream::{FromOwner, StreamEnd, ToOwner};
@@ -259,6 +260,19 @@ impl Homes {
             }
         };
         Ok(self.home(id).state.answer(outcome, REGION, Some(&actor.user)))
+    }
+
+    /// Makes history show a message as edited at this time, without a change for the edit.
+    pub(crate) fn mark_edited(&mut self, id: ConversationId, seq: u64, ts_ms: u64) {
+        for change in &mut self.home(id).changes {
+            if let Event::Message(message) = &mut change.event
+                && message.seq == seq
+            {
+                let by = message.sender.clone();
+                message.revision =
+                    Some(Revision { by, ts_ms, deleted: false, sent_fingerprint: 1 });
+            }
+        }
     }
 
     fn apply(&mut self, world: &World, tenant: &TenantId, changes: Vec<Change>) {
