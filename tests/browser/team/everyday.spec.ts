@@ -119,6 +119,8 @@ test("an admin deactivates a colleague, whose invitation is used up", async ({ c
   await expect(ann.header).toContainText("Deactivated");
   await expect(ann.bodies).toHaveText(["Farewell"]);
   await expect(ann.composer).toHaveCount(0);
+  await ann.inboxRow("general").click();
+  await expect(ann.header).toContainText("1 member");
 
   await manageBob();
   await ann.press("Reactivate");

@@ -3,6 +3,7 @@
 
 import {
   type ClientEvent,
+  type GroupPayload,
   idList,
   type MePayload,
   type PatchMe,
@@ -112,6 +113,11 @@ export function usernameOf(user: string) {
 /** Uses only the cached profile. */
 export function isDeactivated(user: string): boolean {
   return profiles.value.get(user)?.deactivated ?? false;
+}
+
+/** Leaves out the deactivated members, as far as their profiles are cached. */
+export function activeCount({ member_count, members }: GroupPayload): number {
+  return member_count - members.filter(({ user_id }) => isDeactivated(user_id)).length;
 }
 
 export function distinguishingHandle(user: string): string | undefined {

@@ -12,7 +12,14 @@ import { isEncrypted } from "../../model/encryption.ts";
 import { autoFocus } from "../../model/focus.ts";
 import { isPrivate, titleOf } from "../../model/inbox.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { ERASED, hasDirectory, presenceText, profile, watch } from "../../model/people.ts";
+import {
+  activeCount,
+  ERASED,
+  hasDirectory,
+  presenceText,
+  profile,
+  watch,
+} from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { navigate, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
@@ -108,7 +115,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
   );
   const facts = [
     row && isPrivate(row) && t.privateGroup,
-    group && t.memberCount(group.member_count),
+    group && t.memberCount(activeCount(group)),
   ];
   const [summary, description] = other
     ? [presenceText(other), profile(other)?.status_text]

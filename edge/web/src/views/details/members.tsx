@@ -7,7 +7,7 @@ import { isEmbedded } from "../../embed/host.ts";
 import { hasFeature } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { matches, nameOf, profile, watch } from "../../model/people.ts";
+import { activeCount, isDeactivated, matches, nameOf, profile, watch } from "../../model/people.ts";
 import { may, mayWriteTo } from "../../model/rights.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
@@ -37,7 +37,7 @@ export function Members({ conversation, group }: Props) {
   const channel = group.kind === "channel";
   return (
     <section>
-      <h3>{t.memberCount(group.member_count)}</h3>
+      <h3>{t.memberCount(activeCount(group))}</h3>
       {!channel && <List conversation={conversation} group={group} />}
       <div class="chips">
         {canModerate && (channel || may("invite")) && (
@@ -74,7 +74,9 @@ function List({ conversation, group }: Props) {
   const found = group.members.filter(({ user_id }) => matches(user_id, query));
   if (group.members.length <= SORTED_MAX)
     found.sort((a, b) => nameOf(a.user_id).localeCompare(nameOf(b.user_id)));
-  const shown = found.sort((a, b) => ROLES.indexOf(a.role) - ROLES.indexOf(b.role)).slice(0, limit);
+  const rank = ({ user_id, role }: MemberPayload) =>
+    isDeactivated(user_id) ? ROLES.length : ROLES.indexOf(role);
+  const shown = found.sort((a, b) => rank(a) - rank(b)).slice(0, limit);
   const shownIds = shown.map(({ user_id }) => user_id);
   useEffect(() => watch(shownIds), [shownIds.join()]);
   return (
@@ -102,7 +104,9 @@ function List({ conversation, group }: Props) {
               <Avatar user={member.user_id} withPresence />
               <Name user={member.user_id} />
               {profile(member.user_id)?.bot && <span class="tag">{t.bot}</span>}
-              <span class="hint">{t.roles[member.role]}</span>
+              <span class="hint">
+                {isDeactivated(member.user_id) ? t.deactivated : t.roles[member.role]}
+              </span>
             </button>
           </li>
         ))}
