@@ -80,6 +80,8 @@ pub(crate) struct Entry {
     dirty: bool,
     /// Whether to resend the watch at the next tick.
     retry: bool,
+    /// Whether the owner has responded to a watch. No change from then on is missed.
+    is_answered: bool,
     /// The two members of a direct conversation, as last reported by the owner.
     pair: Vec<UserId>,
     marks: VersionMarks,
@@ -202,19 +204,20 @@ impl Interest {
     }
 
     /// Watches a conversation without a session, so that its retractions reach the events that wait
-    /// for a former member.
+    /// for a former member. Returns whether it has started: a page that is read earlier could miss one.
     pub(crate) fn watch_retractions(
         &mut self,
         conversation: ConversationId,
         encoder: &EventEncoder,
-    ) {
+    ) -> bool {
         self.encoder.get_or_insert_with(|| encoder.clone());
-        if self.conversations.contains_key(&conversation) {
-            return;
+        if let Some(entry) = self.conversations.get(&conversation) {
+            return entry.is_answered;
         }
         self.conversations.entry(conversation).or_default();
         self.mark_dirty(conversation);
         self.note_if_idle(&conversation);
+        false
     }
 
     /// Records that an attached session has ended.
@@ -239,6 +242,7 @@ impl Interest {
     ) {
         let Some(conversation) = self.pending.remove(&rid) else { return };
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
+        entry.is_answered |= !result.as_ref().is_err_and(|refusal| refusal.code.is_retryable());
         let watched = &mut entry.watched;
         match result {
             Ok(Answer::Watching {

@@ -314,10 +314,13 @@ impl Runner {
             let (generation, step, wants_ended) = (job.generation, job.step, job.wants_ended);
             let dispatcher = &self.backfills.dispatcher;
             let recording = dispatcher.encoder.record(conversation);
-            if matches!(step, Step::Ended { .. }) {
-                dispatcher.route.interest(&conversation, |watches| {
-                    watches.watch_retractions(conversation, &dispatcher.encoder);
-                });
+            if matches!(step, Step::Ended { .. })
+                && !dispatcher.route.interest(&conversation, |watches| {
+                    watches.watch_retractions(conversation, &dispatcher.encoder)
+                })
+            {
+                self.paused.push(conversation);
+                continue;
             }
             let (backfills, session) = (self.backfills.clone(), self.session.clone());
             let notes = self.notes.clone();

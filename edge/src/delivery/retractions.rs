@@ -89,10 +89,13 @@ impl Context {
         }
     }
 
+    /// Returns whether events of a conversation wait at this edge, or a page of it is being read.
     pub(super) fn has_waiting(&self, conversation: ConversationId) -> bool {
         let start = Key { conversation, subject: 0, number: 0 };
         let index = self.index(&conversation).lock();
-        index.held.range(start..).next().is_some_and(|(key, _)| key.conversation == conversation)
+        let held = index.held.range(start..).next().map(|(key, _)| key);
+        let recorded = index.recordings.range(start..).next().map(|(key, _)| key);
+        held.into_iter().chain(recorded).any(|key| key.conversation == conversation)
     }
 
     fn index(&self, conversation: &ConversationId) -> &Mutex<Index> {

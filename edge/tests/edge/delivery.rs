@@ -465,10 +465,12 @@ async fn a_sync_of_an_ended_membership_watches_the_conversation_but_delivers_not
     harness.change_members("ann", group, &[], &["bob"]);
     let other = harness.group("ann", &["bob"]);
     let mut bob = harness.session("bob").await;
+    wait_until("the session's watches", || harness.owner.homes().watchers(other) == 1).await;
+    harness.owner.homes().refused_watches = 2;
     let payload = json!({"after_ver": {group.to_string(): 1}, "ended": [group]});
     bob.send(json!({"type": "sync", "payload": payload})).await;
     assert_eq!(bob.next_of("message.new").await["payload"]["body"], "inside");
-    wait_until("the edge watches the group", || harness.owner.homes().watchers(group) == 1).await;
+    assert_eq!(harness.owner.homes().watchers(group), 1, "the watch precedes the read");
     harness.send_message("ann", group, "out", "outside");
     harness.send_message("ann", other, "other", "other");
     assert_eq!(bob.next_of("message.new").await["payload"]["body"], "other");

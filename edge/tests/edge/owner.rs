@@ -50,6 +50,8 @@ pub(crate) struct Homes {
     pub(crate) refuse_inbox: bool,
     /// If set, so do queries for history and heads.
     pub(crate) refuse_history: bool,
+    /// Number of watches to reject with a retryable error.
+    pub(crate) refused_watches: usize,
     /// Number of commands to reject with a retryable error.
     pub(crate) refused_commands: usize,
     /// If set, frames are encoded as in the next minor version.
@@ -164,6 +166,11 @@ impl Owner {
                     *head_seq -= 1;
                     *head_ver -= 1;
                 }
+                Some(FromOwner::Reply { rid, result })
+            }
+            ToOwner::Watch { rid, .. } if homes.refused_watches > 0 => {
+                homes.refused_watches -= 1;
+                let result = Err(Refusal::new(wire::ErrorCode::Overloaded, "try again"));
                 Some(FromOwner::Reply { rid, result })
             }
             ToOwner::Watch { rid, conversation, after_ver, users, after_epoch, relayed: _ } => {
