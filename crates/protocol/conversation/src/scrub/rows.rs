@@ -1,7 +1,6 @@
 //! Scrubbing rules for each kind of row. [`queries`](super::queries) selects the rows.
 
 use wire::UserId;
-use wire::change::Message;
 use wire::command::ScrubTarget;
 
 use super::{Plan, Scrub};
@@ -30,13 +29,12 @@ impl Scrub {
     /// If this row is a follower whose thread may have expired completely, returns the root.
     pub(super) fn thread_to_check(&self, row: &StampedRow) -> Option<u64> {
         let ScrubTarget::Superseded { .. } = self.target else { return None };
-        let FollowerRow { root, seq, .. } = row.read::<FollowerRow>()?;
-        let first_seq = self.cursor.first_seq;
-        (root < first_seq && seq <= first_seq).then_some(root)
+        let FollowerRow { root, .. } = row.read::<FollowerRow>()?;
+        (root < self.cursor.first_seq).then_some(root)
     }
 
     /// If this row is a follower whom only the root has mentioned, and the root may have been
-    /// deleted, returns the root.
+    /// edited or deleted, returns the root.
     pub(super) fn root_to_check(&self, row: &StampedRow) -> Option<u64> {
         let FollowerRow { root, seq, is_participant, .. } = row.read::<FollowerRow>()?;
         let (first, last) = self.cursor.touched?;
@@ -235,7 +233,7 @@ impl Plan<'_> {
         let mentioning = self.scrub.root_to_check(row).and_then(|it| self.page.annotated.get(&it));
         let is_withdrawn = mentioning.is_some_and(|root| {
             let message = root.change.as_ref().and_then(|sent| sent.event.message());
-            root.last_reply_seq == 0 && message.is_some_and(Message::is_deleted)
+            root.last_reply_seq == 0 && message.is_some_and(|it| !it.draft.mentions.contains(&user))
         });
         let has_ended = match self.scrub.user() {
             Some(erased) => user == *erased,

@@ -101,10 +101,13 @@ fn the_changes_that_pin_or_follow_a_message_expire_with_it() {
 }
 
 #[test]
-fn a_deleted_root_leaves_no_row_of_a_user_whom_it_only_mentioned() {
+fn a_deleted_or_edited_root_leaves_no_row_of_a_user_whom_it_only_mentioned() {
     let mut shard = group();
-    let [unanswered, answered, followed, kept] =
-        [(); 4].map(|()| send(&mut shard, "ann", None, &["eve"]));
+    let [unanswered, answered, followed, kept, edited] =
+        [(); 5].map(|()| send(&mut shard, "ann", None, &["eve"]));
+    for (id, seq, mentions) in [("e1", kept, &["eve"][..]), ("e2", edited, &[])] {
+        shard.run("ann", amend(id, seq, Amendment::Edit(draft(id, "y", mentions).into())));
+    }
     send(&mut shard, "ann", Some(answered), &[]);
     shard.run("eve", UserCommand::Follow { root: followed });
     let last = send(&mut shard, "ann", None, &[]);
@@ -114,6 +117,15 @@ fn a_deleted_root_leaves_no_row_of_a_user_whom_it_only_mentioned() {
     shard.scrub(&SUPERSEDED);
     let rows = shard.rows.all::<FollowerRow>().into_iter().filter(|row| row.user == user("eve"));
     assert_eq!(Vec::from_iter(rows.map(|row| row.root)), [answered, followed, kept]);
+}
+
+#[test]
+fn a_late_follower_of_a_thread_expires_with_it() {
+    let mut shard = group();
+    let [root, ..] = [(); 3].map(|()| send(&mut shard, "ann", None, &[]));
+    shard.run("eve", UserCommand::Follow { root });
+    expire(&mut shard, root + 1);
+    assert_eq!(shard.rows.all::<FollowerRow>(), []);
 }
 
 #[test]
