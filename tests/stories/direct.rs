@@ -107,6 +107,30 @@ async fn a_new_direct_conversation_is_placed_like_a_group_and_keeps_its_blocks()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_opening_above_the_rate_limit_does_not_place_the_conversation() {
+    let world = small_world()
+        .replace("conversations_per_minute = 65535", "conversations_per_minute = 1")
+        .replace("conversations_burst = 65535", "conversations_burst = 1");
+    let mesh = Mesh::in_world(&world);
+    let open = |with: &str| json!({"kind": "direct", "user_id": with});
+    let ann = User::new(&mesh, "us-east", "demo", "ann");
+    let first = ann.direct("bob").await;
+    for name in ["cem", "dan", "eve", "fay"] {
+        assert_eq!(ann.code("POST", "/v1/conversations", open(name)).await, "rate_limited");
+        let peer = User::new(&mesh, "ap-south", "demo", name);
+        let opened = peer.request_ok("POST", "/v1/conversations", open("ann")).await;
+        assert_eq!(opened["home_region"], "ap-south", "{name}");
+    }
+    assert_eq!(ann.direct("bob").await, first);
+
+    // Opening an existing conversation uses up only the early placements.
+    let bob = User::new(&mesh, "ap-south", "demo", "bob");
+    assert_eq!(bob.direct("ann").await, first);
+    let opened = bob.request_ok("POST", "/v1/conversations", open("cem")).await;
+    assert_eq!(opened["home_region"], "ap-south");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_first_contact_between_distant_regions_arrives_once_and_is_in_the_inbox_at_once() {
     let mesh = Mesh::up_with(&["--wan", "--no-services"]);
     let ann = User::new(&mesh, "us-east", "demo", "ann");

@@ -71,6 +71,8 @@ struct Buckets {
     hasher: RandomState,
     sends: KeyedLimiter<UserHash>,
     conversations: KeyedLimiter<UserHash>,
+    /// See [`RateLimits::acquire_placement`].
+    placements: KeyedLimiter<UserHash>,
     members: KeyedLimiter<UserHash>,
     requests: KeyedLimiter<UserHash>,
     connects: KeyedLimiter<UserHash>,
@@ -119,6 +121,7 @@ impl Buckets {
         Self {
             sends: keyed(quotas.sends),
             conversations: keyed(quotas.conversations),
+            placements: keyed(quotas.conversations),
             members: keyed(quotas.members),
             requests: keyed(quotas.requests),
             connects: keyed(quotas.requests),
@@ -273,6 +276,15 @@ impl RateLimits {
         })
     }
 
+    /// Returns whether an opening may write its pair record before it is known to be new and allowed.
+    /// Such openings have the rate of new conversations, but do not use up that budget.
+    pub(crate) fn acquire_placement(&self, actor: &Actor) -> bool {
+        let Some(tenant) = self.tenant_buckets(&actor.tenant) else { return true };
+        let buckets = tenant.for_user(Some(&actor.user));
+        let key = &buckets.hasher.hash_one(&actor.user);
+        actor.is_backend() || acquire_one(&buckets.placements, key).is_ok()
+    }
+
     /// The backend pays once for each HTTP request, whatever that request does.
     fn acquire_for_app(
         &self,
@@ -367,6 +379,7 @@ impl RateLimits {
             for bucket in [
                 &buckets.sends,
                 &buckets.conversations,
+                &buckets.placements,
                 &buckets.members,
                 &buckets.requests,
                 &buckets.connects,

@@ -81,14 +81,16 @@ impl Pair<'_> {
     /// Returns the view of the conversation. An existing one is subject to no check or limit.
     async fn find_or_create(&self, may_create: Result<(), Refused>) -> Result<Answer, Refused> {
         let shard = self.wanted_shard().filter(|_| may_create.is_ok());
-        if let Some(shard) = shard {
+        let rates = &self.shared.admission.rates;
+        let early_shard = shard.filter(|_| rates.acquire_placement(self.actor));
+        if let Some(shard) = early_shard {
             // This makes the owner load the conversation while the record is being written.
             let (id, load) =
                 (ConversationId { shard, ..self.record }, OwnerRequest::Query(None, VIEW));
             self.shared.route.submit(id, load, Box::new(drop));
         }
         let mut checks = pin!(maybe_done(self.check_new()));
-        let mut found = pin!(self.find(shard));
+        let mut found = pin!(self.find(early_shard));
         let (place, existing) = tokio::select! {
             biased;
             found = &mut found => found?,
@@ -99,9 +101,10 @@ impl Pair<'_> {
         }
         // This comes first, because the other checks would reveal whether the user exists.
         may_create?;
-        self.shared.admission.rates.acquire(self.actor, RequestKind::Conversation)?;
+        rates.acquire(self.actor, RequestKind::Conversation)?;
         checks.as_mut().await;
         checks.take_output().expect("the checks have finished")?;
+        let place = if early_shard == shard { place } else { Box::pin(self.find(shard)).await?.0 };
         match self.create(place).await? {
             // Another request has placed the conversation since this one found nothing.
             Answer::Direct { conversation: id, is_new, blocks } => {
