@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use hearth_stories::mesh::Mesh;
+use hearth_stories::mesh::{Mesh, small_world};
 use hearth_stories::{eventually, eventually_within, http};
 use serde_json::{Value, json};
 
@@ -183,6 +183,22 @@ async fn a_file_export_contains_one_zone_in_order_across_moves_and_crashes() {
     for record in records {
         assert!(record["tenant"] == "demo" && !record.to_string().contains("secret"), "{record}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_of_a_trimmed_log_is_in_order_across_moves() {
+    let (mesh, dir) = (Mesh::in_world(&small_world()), tempfile::tempdir().unwrap());
+    let mut ann = Sender::new(&mesh, "demo", "us-east");
+    let group = ann.group("eu-west").await;
+    for region in ["ap-south", "us-east", "eu-west"] {
+        ann.send(&group, 2).await;
+        mesh.run_ok(&["conversation", "move", &group, "--to", region]);
+    }
+    ann.send(&group, 1).await;
+    mesh.purge("global");
+    let command = export(&mesh, dir.path(), "file chats --zone global --cursor cursor");
+    let _exporter = Process::run(command, dir.path().join("log"));
+    ann.until_in_file(&dir.path().join("chats")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

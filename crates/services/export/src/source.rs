@@ -2,7 +2,8 @@
 //!
 //! A conversation that moves has changes in two logs. The reader of the new shard waits at
 //! `MovedIn` until the reader of the old shard has passed `MovedOut`. Readers cannot deadlock,
-//! because each `MovedOut` was committed before its `MovedIn`.
+//! because each `MovedOut` was committed before its `MovedIn`. A trimmed log is not rebuilt in that
+//! order, so its reader sends the missing earlier changes itself.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -28,6 +29,7 @@ use crate::record::Record;
 
 /// Maximum number of batches queued for the sink. While the queue is full, no log is read.
 const BATCHES_AHEAD_MAX: usize = 256;
+const CHANGES_PER_READ: u64 = 256;
 /// Capacity of each shard's LRU cache from conversation to tenant.
 const TENANTS_CACHED: NonZeroUsize = NonZeroUsize::new(16_384).expect("the value is non-zero");
 /// Time for a deletion that was acknowledged just before the start to reach the projections.
@@ -127,8 +129,6 @@ impl Reader<'_> {
         let mut frames = follow(self.log.store.clone(), shard, Some(from), &self.log.tasks);
         let mut backlog = Backlog::new(self.log.store.clone(), shard);
         while let Some(TailedFrame { frame, cursor }) = frames.next().await {
-            // The cursor does not advance during a rebuild, so two shards being rebuilt would
-            // deadlock if they waited for each other.
             let is_rebuilt = cursor.slot != frame.slot.next();
             let is_backlog = is_rebuilt || frame.ts_ms <= self.opened_ms;
             if !is_backlog {
@@ -141,19 +141,14 @@ impl Reader<'_> {
                 if !change.conversation.kind.is_chat() {
                     continue;
                 }
-                if let Event::MovedIn(moved) = &change.event
-                    && !is_rebuilt
-                {
-                    self.until_moved_out(change, moved.from).await?;
+                if let Event::MovedIn(moved) = &change.event {
+                    if is_rebuilt {
+                        Box::pin(self.send_earlier(change, moved.from, &mut backlog, out)).await?;
+                    } else {
+                        self.until_moved_out(change, moved.from).await?;
+                    }
                 }
-                let Some(tenant) = self.tenant_of(change).await? else { continue };
-                let current = if is_backlog { backlog.current(change).await } else { Ok(None) };
-                let current = current.map_err(|error| SourceError(error.to_string()))?;
-                records.push(Record::new(
-                    &self.log.world,
-                    tenant,
-                    current.as_ref().unwrap_or(change),
-                ));
+                records.extend(self.record(change, is_backlog.then_some(&mut backlog)).await?);
             }
             if out.send(Batch { shard, cursor, records }).await.is_err() {
                 break;
@@ -163,13 +158,73 @@ impl Reader<'_> {
         Ok(())
     }
 
+    async fn record(
+        &mut self,
+        change: &Change,
+        backlog: Option<&mut Backlog>,
+    ) -> Result<Option<Record>, SourceError> {
+        let Some(tenant) = self.tenant_of(change).await? else { return Ok(None) };
+        let current = match backlog {
+            Some(backlog) => backlog.current(change).await,
+            None => Ok(None),
+        };
+        let current = current.map_err(|error| SourceError(error.to_string()))?;
+        Ok(Some(Record::new(&self.log.world, tenant, current.as_ref().unwrap_or(change))))
+    }
+
+    /// Sends the changes before a move that the other readers have yet to send. A cursor does not
+    /// advance during a rebuild, so two shards being rebuilt would deadlock if they waited instead.
+    async fn send_earlier(
+        &mut self,
+        moved_in: &Change,
+        from: ShardId,
+        backlog: &mut Backlog,
+        out: &mpsc::Sender<Batch>,
+    ) -> Result<(), SourceError> {
+        let (shard, cursor) = (self.shard, *self.sent[&self.shard].borrow());
+        let mut ver = self.last_sent_ver(moved_in, from).await?;
+        while ver + 1 < moved_in.ver {
+            let count = CHANGES_PER_READ.min(moved_in.ver - 1 - ver);
+            let mut records = Vec::new();
+            for (_, change) in self.page(moved_in.conversation, ver, count).await? {
+                records.extend(self.record(&change, Some(&mut *backlog)).await?);
+            }
+            if out.send(Batch { shard, cursor, records }).await.is_err() {
+                break;
+            }
+            ver += count;
+        }
+        Ok(())
+    }
+
+    /// Returns the last change before a move from `shard` that any reader has sent, or 0.
+    async fn last_sent_ver(
+        &self,
+        moved_in: &Change,
+        mut shard: ShardId,
+    ) -> Result<u64, SourceError> {
+        let mut ver = moved_in.ver - 1;
+        while ver > 0 {
+            let count = CHANGES_PER_READ.min(ver);
+            ver -= count;
+            for (at, change) in self.page(moved_in.conversation, ver, count).await?.iter().rev() {
+                let is_sent = self.sent.get(&shard).is_none_or(|it| has_passed(*it.borrow(), *at));
+                if is_sent || shard == self.shard {
+                    return Ok(change.ver);
+                }
+                if let Event::MovedIn(moved) = &change.event {
+                    shard = moved.from;
+                }
+            }
+        }
+        Ok(0)
+    }
+
     async fn until_moved_out(&self, moved_in: &Change, from: ShardId) -> Result<(), SourceError> {
         let (moved_out, _) = self.wait_projected(moved_in.conversation, moved_in.ver - 1).await?;
         if let Some(sent) = self.sent.get(&from) {
-            let has_passed =
-                |sent: &Position| sent.epoch >= moved_out.epoch && sent.slot > moved_out.slot;
             // Cannot fail, because the sender outlives this wait.
-            let _ = sent.subscribe().wait_for(has_passed).await;
+            let _ = sent.subscribe().wait_for(|sent| has_passed(*sent, moved_out)).await;
         }
         Ok(())
     }
@@ -209,13 +264,31 @@ impl Reader<'_> {
         id: ConversationId,
         ver: u64,
     ) -> Result<(Position, Recorded), SourceError> {
+        Ok(self.page(id, ver - 1, 1).await?.remove(0))
+    }
+
+    /// Like [`Self::wait_projected`], for exactly `count` changes.
+    async fn page(
+        &self,
+        id: ConversationId,
+        after_ver: u64,
+        count: u64,
+    ) -> Result<Vec<(Position, Recorded)>, SourceError> {
         let read = || async move {
-            let found = self.log.store.placed_changes(id, ver - 1, 1).await;
-            let found = found.map_err(|error| SourceError(error.to_string()))?.pop();
-            found.ok_or_else(|| SourceError(format!("change {ver} of {id} is not projected")))
+            let found = self.log.store.placed_changes(id, after_ver, count as usize).await;
+            let found = found.map_err(|error| SourceError(error.to_string()))?;
+            let next_ver = after_ver + found.len() as u64 + 1;
+            if next_ver <= after_ver + count {
+                return Err(SourceError(format!("change {next_ver} of {id} is not projected")));
+            }
+            Ok(found)
         };
         retry::within(LOOKUP_TIMEOUT, LOOKUP_BACKOFF, |_: &SourceError| true, read).await
     }
+}
+
+fn has_passed(cursor: Position, at: Position) -> bool {
+    cursor.epoch >= at.epoch && cursor.slot > at.slot
 }
 
 fn tenant_if_created(change: &Change) -> Option<TenantId> {
