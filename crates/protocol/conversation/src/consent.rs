@@ -20,8 +20,8 @@ use crate::rights::{self, Action};
 /// Maximum number of a user's conversations that count as shared, so that their hashes fit in a
 /// mesh frame.
 const SHARED_CONVERSATIONS_MAX: usize = 16_384;
-/// The same for their channels.
-const SHARED_CHANNELS_MAX: usize = 1_024;
+/// The same including their channels.
+const HASHES_MAX: usize = SHARED_CONVERSATIONS_MAX + 1_024;
 /// The bit of a conversation's hash that records consent.
 const CONSENT: u64 = 1;
 
@@ -88,7 +88,9 @@ pub(crate) fn conversation_hashes(inbox: &Inbox) -> Vec<u64> {
 
 /// Returns the value of [`Privacy::channels`].
 pub(crate) fn channel_hashes(inbox: &Inbox) -> Vec<u64> {
-    hashes(inbox, |kind| kind == ConversationKind::Channel, SHARED_CHANNELS_MAX)
+    let others = inbox.iter_by_id(None).filter(|(id, _)| can_be_shared(id.kind));
+    let count_max = HASHES_MAX - others.take(SHARED_CONVERSATIONS_MAX).count();
+    hashes(inbox, |kind| kind == ConversationKind::Channel, count_max)
 }
 
 fn hashes(inbox: &Inbox, has_kind: fn(ConversationKind) -> bool, count_max: usize) -> Vec<u64> {
@@ -169,7 +171,32 @@ mod tests {
     use wire::person::{Profile, UserSettings};
 
     use super::*;
+    use crate::inbox::Join;
     use crate::people::privacy;
+
+    #[test]
+    fn channels_use_the_room_that_other_conversations_leave() {
+        let id: wire::ConversationId = "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw".parse().unwrap();
+        let since = StreamPosition::default();
+        let join = Join {
+            at_ver: 1,
+            since,
+            joined: true,
+            name: None,
+            joined_seq: 1,
+            joined_ms: 0,
+            last: None,
+        };
+        let mut inbox = Inbox::default();
+        for (kind, count, channels) in
+            [(ConversationKind::Channel, 2_000, 2_000), (ConversationKind::Group, 17_000, 1_024)]
+        {
+            for unique in (0..count).map(u128::to_be_bytes) {
+                inbox.put(wire::ConversationId { kind, unique, ..id }, join.clone());
+            }
+            assert_eq!(channel_hashes(&inbox).len(), channels);
+        }
+    }
 
     #[test]
     fn a_block_hides_presence_both_ways_and_others_see_what_the_settings_allow() {
