@@ -3849,6 +3849,7 @@ components:
         role: {"type": "string", "description": "In `conversation.joined`. The user's role."}
         roles: {"type": "object", "description": "In `conversation.updated`. Existing members whose role changed, with the new role.", "additionalProperties": {"type": "string"}}
         sender: {"type": "string", "description": "In `message.deleted`, `message.edited`, `message.new`, `mls.commit`, `mls.lost`, `reaction`."}
+        sender_alias: {"type": "string", "description": "In `message.new`. For a webhook whose id lacks the hash of its creator, the id with that hash."}
         seq: {"type": "integer", "description": "In `message.ack`, `message.deleted`, `message.edited`, `message.new`, `reaction`, `receipt`, `thread.updated`.", "format": "int64"}
         server_time_ms: {"type": "integer", "description": "In `hello`, `pong`. The server's clock, in Unix milliseconds.", "format": "int64"}
         session_id: {"type": "string", "description": "In `hello`. The id of this session."}
@@ -4535,6 +4536,7 @@ components:
         recovered: {"type": "boolean", "description": "True if the message was appended again, with a new `seq`, after a lost region returned."}
         reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "format": "int64", "minimum": 1}
         sender: {"type": "string", "description": "The user who sent the message."}
+        sender_alias: {"type": "string", "description": "For a webhook whose id lacks the hash of its creator, the id with that hash."}
         seq: {"type": "integer", "description": "The `seq` of the message.", "format": "int64", "minimum": 0}
         thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "format": "int64", "minimum": 1}
         thread_last_seq: {"type": "integer", "description": "The `seq` of the latest reply in the thread. Only in history pages.", "format": "int64", "minimum": 0}

@@ -95,8 +95,7 @@ async fn verify(mesh: &Mesh, unpacked: &Path) {
     sealed.request_ok("POST", "/v1/login", content::login()).await;
 
     assert_eq!(keeper.send(&expected.group, "new").await, expected.messages + 1);
-    let posted = http::post(&keeper.edge, &expected.hook, "", json!({"body": "new"})).await;
-    assert_eq!(posted.body["seq"], expected.messages + 2, "{posted:?}");
+    Box::pin(post_to_hook(mesh, &keeper, &expected)).await;
 
     let device = Offline::new(mesh, content::DEVICE_OWNER);
     copy_contents(&unpacked.join("device"), device.dir());
@@ -119,6 +118,30 @@ async fn verify(mesh: &Mesh, unpacked: &Path) {
         (keeper.get(&path).await["first_seq"] != 1).then_some(())
     })
     .await;
+}
+
+/// Checks that the webhook posts under its stored id, and that a block of its creator or of that id
+/// covers it.
+async fn post_to_hook(mesh: &Mesh, keeper: &User, expected: &Expected) {
+    let (group, seq) = (&expected.group, expected.messages + 2);
+    let reader = User::new(mesh, "us-east", "demo", "reader");
+    keeper.change_members(group, json!({"add": ["reader"]})).await;
+    reader.until_joined(group).await;
+    let posted = http::post(&keeper.edge, &expected.hook, "", json!({"body": "new"})).await;
+    assert_eq!(posted.body["seq"], seq, "{posted:?}");
+    let hooks = keeper.get(&format!("/v1/conversations/{group}/hooks")).await;
+    let hook = hooks["hooks"][0]["user_id"].as_str().unwrap();
+    assert_eq!(keeper.message(group, seq).await["sender"], hook);
+    for user in [erasure::ADMIN, hook] {
+        for (method, unread) in [("DELETE", 1), ("PUT", 0)] {
+            reader.request_ok(method, &format!("/v1/blocks/{user}"), Value::Null).await;
+            eventually(&format!("{unread} unread after {method} {user}"), || async {
+                (reader.get("/v1/unread").await["unread"] == unread).then_some(())
+            })
+            .await;
+        }
+        reader.delete(&format!("/v1/blocks/{user}")).await;
+    }
 }
 
 /// Starts a mesh in which a retention policy takes effect at once.

@@ -139,7 +139,7 @@ async fn notify(
         let is_broadcast = is_large && added_by.is_none() && !mentions.contains(&user);
         let command = MeshCommand::NoteMessage(MessageNote {
             message: position,
-            sender: message.sender.clone(),
+            sender: message.blocked_as().clone(),
             cause,
             is_mention: mentioned.contains(&user),
             added_by,

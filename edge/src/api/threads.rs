@@ -152,7 +152,7 @@ async fn follows_by_default(
         return Ok(false);
     }
     let own = person(shared, actor, actor.user.clone()).await?;
-    Ok(own.private.is_none_or(|it| !message.sender.acts_for_any(&it.blocked)))
+    Ok(own.private.is_none_or(|it| !message.blocked_as().acts_for_any(&it.blocked)))
 }
 
 /// `PUT /v1/conversations/{id}/threads/{seq}/follow`

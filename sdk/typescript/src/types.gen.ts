@@ -3265,6 +3265,8 @@ export interface components {
             reply_to?: number;
             /** @description The user who sent the message. */
             sender: string;
+            /** @description For a webhook whose id lacks the hash of its creator, the id with that hash. */
+            sender_alias?: string;
             /** @description The `seq` of the message. */
             seq: number;
             /** @description The `seq` of the thread's root message. */

@@ -57,8 +57,17 @@ impl DedupeEntry {
 /// nobody else. It includes the kind of the body, so compute it before the body is sealed.
 #[must_use]
 pub fn fingerprint(draft: &Draft) -> u64 {
-    let Draft { client_msg_id: _, body, reply_to, thread, mentions, meta, attachments, unknown } =
-        draft;
+    let Draft {
+        client_msg_id: _,
+        body,
+        reply_to,
+        thread,
+        mentions,
+        meta,
+        attachments,
+        sender_alias: _,
+        unknown,
+    } = draft;
     // Each part's hash is seeded with the hash of the preceding parts, so different lists of parts
     // never produce the same input.
     let mix = |hash: u64, part: &[u8]| xxh3_64_with_seed(part, hash);

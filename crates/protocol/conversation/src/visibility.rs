@@ -151,7 +151,7 @@ impl<'a> Viewer<'a> {
             Sight::Placeholder
         } else if self.user.is_some_and(|user| withheld::applies(message, user)) && !self.is_app() {
             Sight::Deleted
-        } else if self.has_blocked(&message.sender) {
+        } else if self.has_blocked(message.blocked_as()) {
             Sight::Folded
         } else if !self.erased.is_empty() {
             Sight::Redacted { hidden_pins: 0 }

@@ -69,6 +69,7 @@ fn draft() -> impl Strategy<Value = Draft> {
         mentions,
         meta,
         attachments: Vec::new(),
+        sender_alias: None,
         unknown: Default::default(),
     })
 }

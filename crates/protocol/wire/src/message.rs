@@ -48,6 +48,12 @@ impl Message {
         self.device.as_ref().filter(|_| self.sender.is_hook()).map(DeviceId::as_str)
     }
 
+    /// Returns the id to compare with a reader's blocks. See [`UserId::acts_for_any`].
+    #[must_use]
+    pub fn blocked_as(&self) -> &UserId {
+        self.draft.sender_alias.as_deref().unwrap_or(&self.sender)
+    }
+
     /// Returns whether the message was deleted.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
@@ -89,6 +95,10 @@ pub struct Draft {
     /// Attached files. An edit does not change them.
     #[serde(default)]
     pub attachments: Vec<Attachment>,
+    /// If the id of the sending webhook lacks the [hash of its creator](UserId::hook_id), that id
+    /// with the hash.
+    #[serde(default)]
+    pub sender_alias: Option<Box<UserId>>,
     /// Fields from a newer edge, preserved when the draft becomes a message.
     #[serde(default)]
     pub unknown: UnknownFields,
@@ -108,6 +118,7 @@ impl Draft {
             mentions: Vec::new(),
             meta: None,
             attachments: Vec::new(),
+            sender_alias: None,
             unknown: UnknownFields::default(),
         }
     }
@@ -115,13 +126,25 @@ impl Draft {
     /// Omits empty trailing fields, so that appending one does not change the fingerprint of a
     /// message that is retried across an upgrade.
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Self { client_msg_id, body, reply_to, thread, mentions, meta, attachments, unknown } =
-            self;
+        let Self {
+            client_msg_id,
+            body,
+            reply_to,
+            thread,
+            mentions,
+            meta,
+            attachments,
+            sender_alias,
+            unknown,
+        } = self;
         let first = (client_msg_id, body, reply_to, thread, mentions, meta);
-        if attachments.is_empty() && unknown.bytes().is_empty() {
-            return first.serialize(to);
+        if sender_alias.is_some() || !unknown.bytes().is_empty() {
+            (first, attachments, sender_alias, unknown).serialize(to)
+        } else if attachments.is_empty() {
+            first.serialize(to)
+        } else {
+            (first, attachments).serialize(to)
         }
-        (first, attachments, unknown).serialize(to)
     }
 }
 

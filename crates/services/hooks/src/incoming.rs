@@ -100,6 +100,12 @@ impl Hook {
         UserId::new(format!("{}{}", UserId::HOOK_PREFIX, self.id)).expect("a short hex id is valid")
     }
 
+    /// Returns the [`Draft::sender_alias`] of its messages. An id from release 0.2.0 is only a nonce.
+    fn alias(&self) -> Option<Box<UserId>> {
+        let alias = || format!("{}{}", UserId::HOOK_PREFIX, self.created_by.hook_id(&self.id));
+        (self.id.len() == 16).then(|| UserId::new(alias()).expect("a short hex id is valid").into())
+    }
+
     fn creator(&self) -> Creator {
         let grant =
             self.grant.clone().unwrap_or_else(|| Grant::new(self.created_ms, UNNUMBERED, None));
@@ -303,8 +309,11 @@ impl Incoming {
         let (body, user) = (call.bytes().await?, hook.user());
         let key = call.header("idempotency-key").map(str::to_owned);
         let parse = move || Post::parse(&body, key.as_deref());
-        let Post { first, rest, username, format } =
+        let Post { mut first, mut rest, username, format } =
             self.parsers.run(&tenant, &user, parse).await??;
+        for draft in rest.iter_mut().chain([&mut first]) {
+            draft.sender_alias = hook.alias();
+        }
         // Once a post is admitted, the rate limit does not interrupt it.
         for _ in &rest {
             self.rates.lock().charge(&hook.secret_hash, Instant::now());

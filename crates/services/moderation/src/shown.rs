@@ -109,6 +109,7 @@ impl Shown<Message> {
             thread: _,
             mentions: _,
             meta: _,
+            sender_alias: _,
             unknown: _,
         } = &message.draft;
         let names = attachments.iter().map(|file| file.name.as_str()).chain(message.username());

@@ -38,7 +38,7 @@ pub(crate) struct Candidate {
 
 impl Candidate {
     pub(crate) fn new(message: &Message) -> Self {
-        let (sender, mentions) = (message.sender.clone(), message.draft.mentions.clone());
+        let (sender, mentions) = (message.blocked_as().clone(), message.draft.mentions.clone());
         let keeps_cursor = message.draft.thread.is_some() || message.recovered;
         Self {
             seq: message.seq,

@@ -55,7 +55,7 @@ export function apply(event: ClientEvent): void {
 
 async function notify({ conversation, payload }: EventOf<"message">): Promise<void> {
   const row = inbox.row(conversation);
-  if (!row || payload.sender === me || isBlocked(payload.sender)) return;
+  if (!row || payload.sender === me || isBlocked(payload)) return;
   if (isUnreadable(conversation) || (onlyConversation.value && !isOpen(conversation))) return;
   const { seq, thread } = payload;
   const cursor = thread ? threads.readSeq(conversation, thread) : row.read_seq;

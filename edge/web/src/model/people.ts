@@ -39,7 +39,7 @@ const ID_QUERY_MIN = 6;
 const LISTED_NAMES_MAX = 3;
 
 /** Whether a user is blocked. Their messages are folded and raise no notifications. */
-export const isBlocked = (user: string): boolean => chat.people.isBlocked(user);
+export const isBlocked: typeof chat.people.isBlocked = (user) => chat.people.isBlocked(user);
 /** Whether the tenant lets users list its people and open groups. */
 export const hasDirectory = signal(true);
 export let availability: Signal<PresenceChoice>;

@@ -421,7 +421,8 @@ export class Conversation {
     return page.messages.find((message) => message.seq === seq);
   }
 
-  private countsAsUnread({ sender, deleted }: Message): boolean {
-    return sender !== this.chat.user && !deleted && !this.chat.people.isBlocked(sender);
+  private countsAsUnread(message: Message): boolean {
+    const { user, people } = this.chat;
+    return message.sender !== user && !message.deleted && !people.isBlocked(message);
   }
 }

@@ -287,7 +287,7 @@ export class Inbox {
   #withMessage(row: Row, message: MessagePayload): Row {
     const { seq, sender, ts_ms, mentions = [], thread, recovered, deleted } = message;
     const me = this.#chat.user;
-    const counts = !deleted && sender !== me && !this.#chat.people.isBlocked(sender);
+    const counts = !deleted && sender !== me && !this.#chat.people.isBlocked(message);
     const isMention = counts && (mentions.includes(me) || mentions.includes(EVERYONE));
     const preview = this.#chat.previewOf(message).slice(0, PREVIEW_CHARS);
     if (seq !== row.head_seq + 1) this.#recount(row);
@@ -295,7 +295,7 @@ export class Inbox {
       ...row,
       head_seq: Math.max(row.head_seq, seq),
       last_ts_ms: ts_ms,
-      last: { seq, sender, ts_ms, deleted, preview },
+      last: { seq, sender: message.sender_alias ?? sender, ts_ms, deleted, preview },
       unread: row.unread + Math.max(0, seq - row.head_seq - (counts ? 0 : 1)),
       mentions: Math.min(row.mentions + Number(isMention), MENTIONS_MAX),
     };

@@ -47,8 +47,9 @@ export class People {
     return () => count(-1);
   }
 
-  /** Also covers the incoming webhooks of a blocked user. */
-  isBlocked(user: string): boolean {
+  /** Also covers the incoming webhooks of a blocked user. Pass a message to cover all of them. */
+  isBlocked(user: string | { sender: string; sender_alias?: string }): boolean {
+    if (typeof user !== "string") return this.isBlocked(user.sender_alias ?? user.sender);
     return this.blocked.value.some((it) => it === user || isHookOf(user, it));
   }
 
@@ -86,9 +87,10 @@ export class People {
   }
 }
 
-/** See `UserId::hook_id` in crates/protocol/wire. */
+/** See `UserId::acts_for_any` in crates/protocol/wire. */
 function isHookOf(hook: string, creator: string): boolean {
   if (!hook.startsWith("hook:")) return false;
+  if (hook.slice(0, 21) === creator) return true;
   const bytes = new TextEncoder().encode(hook.slice(5, 21) + creator);
   const hash = bytes.reduce((hash, byte) => Math.imul(hash ^ byte, 0x1000193), 0x811c9dc5);
   return Number.parseInt(hook.slice(21), 16) === hash >>> 0;

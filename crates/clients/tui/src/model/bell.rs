@@ -32,7 +32,7 @@ impl Model {
         let bell = &mut self.bell;
         let is_quiet = message.ts_ms < muted_until_ms.max(bell.quiet_until_ms);
         if is_addressed
-            && !super::blocks::covers(&self.blocked, &message.sender)
+            && !super::blocks::covers(&self.blocked, message.blocked_as())
             && !is_quiet
             && !bell.is_off
             && !bell.is_dnd

@@ -64,7 +64,7 @@ impl Model {
         let is_current = self.current == Some(n);
         let time = self.format_time(message.ts_ms);
         let is_own = message.sender == self.me.as_str();
-        let is_folded = self.folds(id, &message.sender);
+        let is_folded = self.folds(id, message.blocked_as());
         let room = &mut self.rooms[n];
         // The conversation's details may not have arrived yet. Only authentic messages count.
         let is_authentic = !id.is_encrypted() || (message.body_kind.is_none() && !message.deleted);
@@ -89,7 +89,7 @@ impl Model {
                 }
                 // The sender of a message that could not be decrypted was only the server's claim.
                 shown.sender = sender_of(message);
-                shown.sender_id.clone_from(&message.sender);
+                message.blocked_as().clone_into(&mut shown.sender_id);
                 (shown.body, shown.amendments) =
                     (body_of(message), Amendments::from_message(id, message));
                 shown.files.clone_from(&message.content.attachments);
@@ -101,7 +101,7 @@ impl Model {
         let pending = pending.map(|index| room.pending.remove(index));
         let shown = DisplayedMessage {
             sender: sender_of(message),
-            sender_id: message.sender.clone(),
+            sender_id: message.blocked_as().to_owned(),
             is_folded,
             files: message.content.attachments.clone(),
             time,
@@ -155,7 +155,8 @@ impl Model {
         for message in &page.messages {
             let (time, sender) = (self.format_time(message.ts_ms), sanitize(&message.sender));
             let prefix = if message.content.thread.is_none() { "thread" } else { "     ↳" };
-            let is_folded = self.room().is_some_and(|room| self.folds(room.id, &message.sender));
+            let is_folded =
+                self.room().is_some_and(|room| self.folds(room.id, message.blocked_as()));
             let body = if is_folded { FOLDED.to_owned() } else { body_of(message) };
             self.show_status(format!("{prefix} {time} {sender}: {body}"));
         }

@@ -87,7 +87,7 @@ impl Model {
 
     /// Updates the unread count of room `n` for a new message.
     pub(super) fn count_message(&mut self, n: usize, message: &MessagePayload) {
-        if counts(&self.me, &self.blocked, &message.sender) {
+        if counts(&self.me, &self.blocked, message.blocked_as()) {
             self.rooms[n].unread += 1;
         } else if message.sender == self.me.as_str()
             && message.content.thread.is_none()

@@ -84,7 +84,7 @@ pub fn preview_of(message: &Message, ts_ms: u64) -> LastMessage {
     rest.nth(PREVIEW_CHARS - 1);
     LastMessage {
         seq: message.seq,
-        sender: message.sender.clone(),
+        sender: message.blocked_as().clone(),
         preview: text[..text.len() - rest.as_str().len()].into(),
         ts_ms,
         deleted: message.is_deleted(),

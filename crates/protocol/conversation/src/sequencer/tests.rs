@@ -412,8 +412,8 @@ fn draft_limits_are_enforced() {
     let newer = Unknown::new(4711, &b"of a newer node"[..]);
     let mut fields = Vec::new();
     ok.write_fields(&mut fields);
-    // No attachments, and then the fields of a newer node.
-    fields.extend([0; 1 + BODY_BYTES + 1]);
+    // No attachments, no alias, and then the fields of a newer node.
+    fields.extend([0; 2 + BODY_BYTES + 1]);
     let cases = [
         (Draft::read_fields(&fields).unwrap(), ErrorCode::TooLarge),
         (Draft { body: "".into(), ..ok.clone() }, ErrorCode::BadRequest),

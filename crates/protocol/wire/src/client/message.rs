@@ -56,6 +56,9 @@ pub struct MessagePayload {
     pub epoch: u64,
     /// The user who sent the message.
     pub sender: String,
+    /// For a webhook whose id lacks the hash of its creator, the id with that hash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sender_alias: Option<String>,
     /// True if the sender is a bot or an incoming webhook. Users cannot set this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bot: bool,
@@ -141,6 +144,7 @@ impl MessagePayload {
             ver: *ver,
             epoch: epoch.0,
             sender: sender.to_string(),
+            sender_alias: draft.sender_alias.as_ref().map(ToString::to_string),
             bot: sender.is_program(),
             username: message.username().map(str::to_owned),
             device_id: (!sender.is_erased()).then_some(device_id),
@@ -156,6 +160,12 @@ impl MessagePayload {
             thread_replies: None,
             thread_last_seq: None,
         }
+    }
+
+    /// See [`Message::blocked_as`].
+    #[must_use]
+    pub fn blocked_as(&self) -> &str {
+        self.sender_alias.as_deref().unwrap_or(&self.sender)
     }
 
     /// Adds the reactions and thread counters that history pages include.

@@ -159,11 +159,15 @@ impl UserId {
     }
 
     /// Returns whether this is one of the sorted `users`, or a webhook that one of them has created.
-    /// The id of a webhook from release 0.2.0 has no hash of its creator.
+    /// The id of a webhook from release 0.2.0 is only the nonce, and also covers its
+    /// [alias](crate::command::Draft::sender_alias).
     #[must_use]
     pub fn acts_for_any(&self, users: &[Self]) -> bool {
         let is_their_hook = |id: &str| {
-            id.get(..16).is_some_and(|nonce| users.iter().any(|user| user.hook_id(nonce) == id))
+            let Some(nonce) = id.get(..16) else { return false };
+            users.iter().any(|user| {
+                user.hook_id(nonce) == id || user.0.strip_prefix(Self::HOOK_PREFIX) == Some(nonce)
+            })
         };
         users.binary_search(self).is_ok()
             || self.0.strip_prefix(Self::HOOK_PREFIX).is_some_and(is_their_hook)

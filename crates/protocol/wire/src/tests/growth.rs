@@ -238,8 +238,8 @@ fn unknown_kinds_are_preserved_byte_for_byte() {
 fn unknown_draft_fields_are_preserved_in_the_log() {
     let mut fields = Vec::new();
     samples::draft().write_fields(&mut fields);
-    // No attachments.
-    fields.push(0);
+    // No attachments and no alias.
+    fields.extend([0, 0]);
     fields.extend(future_fields());
     let draft = Draft::read_fields(&fields).unwrap();
     assert_eq!(draft.unknown.bytes(), future_fields());

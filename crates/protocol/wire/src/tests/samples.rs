@@ -120,6 +120,7 @@ pub(super) fn draft() -> Draft {
         mentions: vec![user("bob")],
         meta: Some(r#"{"b":1,"a":2}"#.into()),
         attachments: Vec::new(),
+        sender_alias: None,
         unknown: Default::default(),
     }
 }
@@ -135,7 +136,8 @@ pub(super) fn full_draft() -> Draft {
         height: Some(3),
         duration_ms: None,
     };
-    Draft { attachments: vec![attachment], ..draft() }
+    let sender_alias = Some(user("hook:1").into());
+    Draft { attachments: vec![attachment], sender_alias, ..draft() }
 }
 
 pub(super) fn created() -> Created {

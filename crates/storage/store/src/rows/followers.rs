@@ -102,7 +102,7 @@ pub(super) async fn of_thread(
     for member in members {
         if member.joined_seq <= root && named.contains(&member.user) {
             let added_by = users.entry(member.user).or_default();
-            *added_by = added_by.take().or_else(|| message.map(|it| it.sender.clone()));
+            *added_by = added_by.take().or_else(|| message.map(|it| it.blocked_as().clone()));
         }
     }
     Ok(Followers { users, root_epoch, last_seq: thread.map_or(0, |thread| thread.last_seq) })

@@ -56,7 +56,7 @@ export function senderOf({ username, sender }: Message): string {
 
 export function textOf(message: Message): string {
   if (message.deleted) return t.deleted;
-  return isBlocked(message.sender) ? t.folded : excerpt(summaryOf(message), message.mentions ?? []);
+  return isBlocked(message) ? t.folded : excerpt(summaryOf(message), message.mentions ?? []);
 }
 
 interface Props extends Loaded {

@@ -21,7 +21,7 @@ export function Quote({
   const message = conversation.message(seq);
   const text =
     message &&
-    (isBlocked(message.sender) ? t.folded : excerpt(summaryOf(message), message.mentions ?? []));
+    (isBlocked(message) ? t.folded : excerpt(summaryOf(message), message.mentions ?? []));
   return (
     <button type="button" class="quote" style={hueOf(message?.sender ?? "")} onClick={onClick}>
       <bdi class="sender clip">{message ? nameOf(message.sender) : "…"}</bdi>

@@ -51,7 +51,7 @@ export const MessageRow = memo((props: Props) => {
   const [hovered, setHovered] = useState(false);
   const [focused, setFocused] = useState(false);
   const [unfolded, setUnfolded] = useState(false);
-  const folded = !unfolded && !message.deleted && isBlocked(message.sender);
+  const folded = !unfolded && !message.deleted && isBlocked(message);
   // Links and buttons are reachable with Tab only while the focus is inside their message.
   useLayoutEffect(() => {
     for (const control of ref.current?.querySelectorAll<HTMLElement>("a, button") ?? [])
@@ -277,6 +277,6 @@ function ReactionsAndReplies({ pane: { conversation, timeline }, message }: Prop
 /** Returns the files of the loaded messages, except those of blocked users other than `sender`. */
 function loadedFiles(timeline: PaneState["timeline"], sender: string) {
   return (timeline.window.value?.messages ?? [])
-    .filter((message) => message.sender === sender || !isBlocked(message.sender))
+    .filter((message) => message.sender === sender || !isBlocked(message))
     .flatMap(({ attachments = [] }) => attachments);
 }

@@ -52,8 +52,8 @@ fn a_stranded_message_is_recovered_once_with_a_new_seq_and_a_flag() {
 fn fields_from_a_newer_node_are_preserved_in_a_stranded_message() {
     let mut fields = Vec::new();
     draft("m1", "lost").write_fields(&mut fields);
-    // No attachments.
-    fields.push(0);
+    // No attachments, and no alias.
+    fields.extend([0, 0]);
     fields.extend_from_slice(b"of a newer node");
     let newer = Draft::read_fields(&fields).unwrap();
     let (mut home, mut away) = forked();
