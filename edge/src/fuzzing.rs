@@ -118,7 +118,7 @@ pub fn mqtt<'a>(chunks: impl Iterator<Item = &'a [u8]>) -> (usize, Option<u8>) {
             match decoder.next() {
                 Ok(None) => break,
                 Ok(Some((Packet::Publish(publish), _))) => {
-                    let _ = Publishes::default().push(decoder.version(), &publish, true);
+                    Publishes::default().push(decoder.version(), &publish);
                 }
                 Ok(Some((Packet::Subscribe { filters, .. }, _))) => {
                     filters.iter().for_each(|(filter, _)| _ = Topic::parse_filter(filter));

@@ -249,8 +249,8 @@ async fn version_5_properties_are_forwarded_until_the_message_expires_or_is_dele
     let path = format!("/v1/conversations/{}/messages/1?client_msg_id=delete", chat.id);
     chat.ann.request_ok("DELETE", &path, Value::Null).await;
     bob.send(&chat.topic, &[0x02, 0, 0, 0, 1], b"expired").await;
-    bob.publish(&chat.topic, &user("long", &"x".repeat(4_096)), b"too large").await;
-    assert_eq!(bob.disconnect_reason().await, Some(0x95));
+    let rejection = bob.send(&chat.topic, &user("long", &"x".repeat(4_096)), b"too large").await;
+    assert_eq!((rejection.reason, rejection.properties["code"].as_str()), (0x83, "too_large"));
     chat.post("last").await;
     // Waiting longer cannot change the outcome.
     tokio::time::sleep(std::time::Duration::from_millis(1_100)).await;

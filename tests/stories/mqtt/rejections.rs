@@ -101,7 +101,6 @@ async fn rejected_messages_and_subscriptions_have_reason_codes() {
 }
 
 async fn permanent_errors_are_reported(open: &impl AsyncFn() -> Mqtt, own: &str, foreign: &str) {
-    const RETRANSMISSION: u8 = 0x0a;
     let mut bob = open().await;
     bob.subscribe(&[("u", 1)]).await;
     let long = vec![b'x'; 200_000];
@@ -114,7 +113,7 @@ async fn permanent_errors_are_reported(open: &impl AsyncFn() -> Mqtt, own: &str,
         (own, b"", 0x83, "bad_request"),
     ];
     for (topic, payload, reason, code) in cases {
-        bob.write(&mqtt::publish((bob.version, RETRANSMISSION, 7), topic, &[], payload)).await;
+        bob.write(&mqtt::publish((bob.version, 0x02, 7), topic, &[], payload)).await;
         let ack = bob.next_of(mqtt::PUBACK).await;
         if bob.version == 5 {
             assert_eq!((ack.reason, ack.properties["code"].as_str()), (reason, code));
@@ -223,10 +222,11 @@ async fn responses_omit_properties_that_exceed_the_maximum_packet_size() {
     let chat = Chat::new(&mesh).await;
     let (mut bob, _) = open(&chat.bob).await;
     let puback = bob.send(&chat.topic, &[], b"accepted").await;
-    bob.publish(&chat.topic, &[], &[b'x'; 16_385]).await;
-    let responses = [open("wrong").await.1, puback, bob.next_of(DISCONNECT).await];
+    let rejection = bob.send(&chat.topic, &[], &[b'x'; 16_385]).await;
+    bob.write(&mqtt::publish((5, 0x04, 1), &chat.topic, &[], b"QoS 2")).await;
+    let responses = [open("wrong").await.1, puback, rejection, bob.next_of(DISCONNECT).await];
     assert_eq!(
         responses.map(|it| (it.reason, it.properties.len())),
-        [(0x87, 0), (0, 0), (0x95, 0)]
+        [(0x87, 0), (0, 0), (0x83, 0), (0x9b, 0)]
     );
 }

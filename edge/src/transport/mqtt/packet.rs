@@ -16,7 +16,6 @@ use super::topics::Options;
 use framer::Framer;
 
 const PUBLISH: u8 = 3;
-const DUP_FLAG: u8 = 0x08;
 /// The offset of the flags in the variable header of CONNECT.
 const CONNECT_FLAGS: usize = 7;
 const USER_NAME_FLAG: u8 = 0x80;
@@ -84,8 +83,6 @@ pub(crate) struct Will {
 pub(crate) struct Publish {
     /// `None` at QoS 0.
     pub(super) id: Option<u16>,
-    /// The DUP flag.
-    pub(super) is_retry: bool,
     pub(super) topic: String,
     pub(super) payload: ArcPayload,
     /// Whether the payload is incomplete, because the packet exceeds the size limit.
@@ -99,20 +96,11 @@ pub(crate) struct Decoder {
     framer: Framer,
     /// `None` until CONNECT.
     version: Option<Version>,
-    /// Whether the client has ever published without waiting for the result.
-    pub(super) is_pipelining: bool,
 }
 
 impl Decoder {
     pub(crate) fn version(&self) -> Version {
         self.version.unwrap_or_default()
-    }
-
-    /// Returns whether an oversized message gets a PUBACK even at its first attempt. The reason code
-    /// of version 5 is allowed only in DISCONNECT, which would lose the messages behind this one. A
-    /// retransmission always gets a PUBACK, because its client would repeat it for ever.
-    pub(super) fn acknowledges_oversized(&self) -> bool {
-        self.version.is_some_and(|version| version == Version::V3 || self.is_pipelining)
     }
 
     /// Adds input. Call it only after [`Self::next`] has returned `None`.
@@ -130,11 +118,7 @@ impl Decoder {
     /// # Errors
     /// The reason for which the connection must be closed.
     pub(crate) fn next(&mut self) -> Result<Option<(Packet, usize)>, Reason> {
-        let acknowledges = self.acknowledges_oversized();
-        let may_truncate = |first: u8| {
-            let is_retry = self.version.is_some() && first & DUP_FLAG != 0;
-            first >> 4 == PUBLISH && (acknowledges || is_retry)
-        };
+        let may_truncate = |first: u8| first >> 4 == PUBLISH && self.version.is_some();
         let Some((raw, is_truncated)) = self.framer.next(may_truncate).map_err(reason)? else {
             return Ok(None);
         };
@@ -144,7 +128,6 @@ impl Decoder {
         };
         if let Ok(Packet::Publish(publish)) = &mut packet {
             publish.is_truncated = is_truncated;
-            self.is_pipelining |= self.framer.has_input();
         }
         Ok(Some((packet.map_err(reason)?, raw.data_as_slice().len())))
     }
@@ -305,7 +288,7 @@ fn decode_publish(version: Version, raw: &RawPacket) -> Result<Publish, MqttErro
             return Err(MqttError::ProtocolError);
         }
         let (topic, payload) = (topic.to_owned(), payload.clone());
-        Ok(Publish { id, is_retry, topic, payload, is_truncated: false, properties: Vec::new() })
+        Ok(Publish { id, topic, payload, is_truncated: false, properties: Vec::new() })
     };
     if version == Version::V3 {
         let (it, _) = v3::Publish::parse(raw.flags(), data.clone())?;

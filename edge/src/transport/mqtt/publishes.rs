@@ -104,26 +104,11 @@ impl Publishes {
     }
 
     /// Queues a message. Returns whether it is valid.
-    ///
-    /// # Errors
-    /// `too_large` if the message must get a DISCONNECT instead of a PUBACK. It is not queued.
-    pub(crate) fn push(
-        &mut self,
-        version: Version,
-        publish: &Publish,
-        acknowledges_oversized: bool,
-    ) -> Result<bool, Refusal> {
+    pub(crate) fn push(&mut self, version: Version, publish: &Publish) -> bool {
         let conversation = Topic::conversation(&publish.topic);
         let mut origin = Origin { packet_id: publish.id, conversation, client_msg_id: None };
         let (request, result) = match parse(version, publish, &mut origin) {
             Ok(request) => (Some(Box::new(request)), None),
-            Err(refusal)
-                if refusal.code == ErrorCode::TooLarge
-                    && !acknowledges_oversized
-                    && !publish.is_retry =>
-            {
-                return Err(refusal);
-            }
             Err(refusal) => (None, Some(Err(refusal))),
         };
         let is_valid = request.is_some();
@@ -134,7 +119,7 @@ impl Publishes {
             has_predecessor: false,
             result,
         });
-        Ok(is_valid)
+        is_valid
     }
 
     /// Returns the next request to submit.
@@ -291,6 +276,8 @@ fn ack_properties(ack: &AckPayload) -> Properties {
     properties
 }
 
+/// `too_large` has no code of its own. Packet Too Large is allowed only in DISCONNECT, after which
+/// some clients drop their remaining messages without an error.
 fn reason_code(code: ErrorCode) -> PubackReasonCode {
     match code {
         ErrorCode::NotFound => PubackReasonCode::TopicNameInvalid,
@@ -311,13 +298,12 @@ mod tests {
         let conversation = ConversationId::from_bytes(&[&[0x10][..], &[0; 22]].concat()).unwrap();
         let publish = Publish {
             id: Some(1),
-            is_retry: false,
             topic: format!("c/{conversation}"),
             payload: "text".into_payload(),
             is_truncated: false,
             properties: Vec::new(),
         };
-        assert_eq!(publishes.push(Version::V5, &publish, false), Ok(true));
+        assert!(publishes.push(Version::V5, &publish));
     }
 
     #[test]

@@ -324,11 +324,7 @@ impl Pump {
         }
         match packet {
             Packet::Publish(publish) => {
-                let (decoder, publishes) = (&mut self.decoder, &mut self.state.publishes);
-                decoder.is_pipelining |= publishes.len() > 0;
-                let pushed =
-                    publishes.push(decoder.version(), &publish, decoder.acknowledges_oversized());
-                return pushed.map_err(|it| End::Rejected(Reason::PacketTooLarge, Some(it)));
+                return Ok(self.state.publishes.push(self.decoder.version(), &publish));
             }
             Packet::Puback(id) => return Ok(self.state.deliveries.acknowledge(id)),
             Packet::Subscribe { id, filters } => self.subscribe(id, filters),

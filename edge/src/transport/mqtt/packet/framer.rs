@@ -46,10 +46,6 @@ impl Framer {
         self.input = input;
     }
 
-    pub(super) fn has_input(&self) -> bool {
-        !self.input.is_empty()
-    }
-
     pub(super) fn is_discarding(&self) -> bool {
         self.truncated.is_some()
     }
