@@ -122,6 +122,7 @@ pub struct Packet {
     /// The reason or return code of CONNACK, PUBACK, DISCONNECT and AUTH.
     pub reason: u8,
     pub is_resumed: bool,
+    pub is_dup: bool,
     pub topic: String,
     /// User properties by name, and the others by their identifier in hex, such as `0x1c`.
     pub properties: BTreeMap<String, String>,
@@ -135,6 +136,7 @@ impl Packet {
         packet.is_resumed = kind == CONNACK && number(body, 1) == 1;
         if kind == PUBLISH {
             packet.topic = text(body);
+            packet.is_dup = first_byte & 0x08 != 0;
         }
         if matches!(kind, PUBACK | SUBACK | UNSUBACK) || (kind == PUBLISH && first_byte & 6 != 0) {
             packet.id = Some(number(body, 2) as u16);

@@ -23,13 +23,15 @@ async fn a_persistent_session_continues_at_any_edge_with_what_was_not_acknowledg
             chat.post(body).await;
         }
         assert_eq!(first.receive().await.1, "acknowledged");
-        first.next_event("message.new").await;
+        assert!(!first.next_event("message.new").await.is_dup);
         first.ping().await;
 
         let (mut second, connack) = Mqtt::session(&address(&mesh, 1), &connect).await;
         assert!(connack.is_resumed);
         assert_eq!(first.disconnect_reason().await, (version == 5).then_some(0x8e));
-        assert_eq!(second.receive().await.1, "unacknowledged");
+        let repeated = second.next_event("message.new").await;
+        assert_eq!((repeated.event().2.as_str(), repeated.is_dup), ("unacknowledged", true));
+        second.acknowledge(&repeated).await;
         second.disconnect().await;
 
         let joined_later = Chat::new(&mesh).await;
@@ -151,8 +153,12 @@ async fn a_session_survives_the_loss_of_its_edges_region() {
 
     let (mut bob, connack) = Mqtt::session(&address(&mesh, 2), &connect).await;
     assert!(connack.is_resumed);
-    assert_eq!(bob.receive().await, (2, "in-flight".to_owned()));
+    let repeated = bob.next_event("message.new").await;
+    let (_, seq, body) = repeated.event();
+    assert_eq!((seq, body.as_str(), repeated.is_dup), (2, "in-flight", true));
     assert_eq!(bob.receive().await, (3, "after-the-kill".to_owned()));
+    chat.post("live").await;
+    assert!(!bob.next_event("message.new").await.is_dup);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -249,6 +249,8 @@ async fn start(
         entry.make_room().await?;
     }
     let is_resumed = record.is_some();
+    // A session that is still open has lost its edge, and with it the last deliveries.
+    let may_repeat = record.as_ref().is_some_and(|it| it.is_open || it.is_client_ahead);
     let (subscriptions, from) = match record {
         Some(Record { subscriptions, position, .. }) => (subscriptions, Some(position)),
         None => Default::default(),
@@ -262,7 +264,7 @@ async fn start(
         waits_for_homes: true,
         is_cursor_stored: true,
     };
-    let source = Source::persistent(Reader::start(open, attached, from, scope).await?);
+    let source = Source::persistent(Reader::start(open, attached, from, scope).await?, may_repeat);
     let deliveries = Deliveries::new(source, subscriptions, window);
     let mut checkpoints = Box::new(Checkpoints::new(entry, connect.expiry_s));
     let record = pump::record(&deliveries, &checkpoints, true);

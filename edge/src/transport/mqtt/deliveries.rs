@@ -27,6 +27,8 @@ use crate::transport::reader::{Advance, OpenSession, Payload, Position, Reader};
 const WINDOW: u16 = 64;
 /// Maximum number of events that wait for an earlier one to be acknowledged.
 const UNSETTLED_MAX: usize = 256;
+/// In the first byte of a PUBLISH (section 3.3.1.1).
+const DUP_FLAG: u8 = 0x08;
 
 pub(super) enum Source {
     /// A session that ends with its connection.
@@ -38,12 +40,18 @@ pub(super) struct Cursors {
     reader: Reader,
     acknowledged: Tracker,
     era: Era,
+    /// Whether an earlier connection may have delivered the next event. Ends with the catch-up.
+    may_repeat: bool,
 }
 
 impl Source {
-    pub(super) fn persistent(reader: Reader) -> Self {
+    pub(super) fn persistent(reader: Reader, may_repeat: bool) -> Self {
         let (acknowledged, era) = (reader.tracker.clone(), reader.era);
-        Self::Persistent(Box::new(Cursors { reader, acknowledged, era }))
+        Self::Persistent(Box::new(Cursors { reader, acknowledged, era, may_repeat }))
+    }
+
+    fn may_repeat(&self) -> bool {
+        matches!(self, Self::Persistent(cursors) if cursors.may_repeat)
     }
 }
 
@@ -140,6 +148,11 @@ impl Deliveries {
         Some((cursors.acknowledged.cursor(), cursors.era))
     }
 
+    /// Returns whether the client may have received an event after [`Self::position`].
+    pub(super) fn is_client_ahead(&self) -> bool {
+        self.source.may_repeat() || self.unsettled.iter().any(|it| it.is_published)
+    }
+
     pub(super) fn has_room(&self) -> bool {
         self.quota > 0 && self.unsettled.len() < UNSETTLED_MAX
     }
@@ -155,7 +168,10 @@ impl Deliveries {
                 let reader = &mut cursors.reader;
                 match reader.advance(&frame.kind, frame.conversation_id, fields.position())? {
                     Advance::Event(change) => change.map(|(id, at)| Step::Change(id, at)),
-                    Advance::CaughtUp => reader.is_complete().then_some(Step::CaughtUp(reader.era)),
+                    Advance::CaughtUp => {
+                        cursors.may_repeat &= !reader.is_complete();
+                        reader.is_complete().then_some(Step::CaughtUp(reader.era))
+                    }
                 }
             }
         };
@@ -193,7 +209,7 @@ impl Deliveries {
             None => None,
         };
         let packet_id = options.is_acknowledged.then(|| self.next_packet_id());
-        let packet = match version {
+        let mut packet = match version {
             Version::V3 => version.publish(&topic, packet_id, json, Properties::default()),
             Version::V5 => {
                 let (body, properties) = describe(&frame.kind, fields, forwarded);
@@ -204,6 +220,9 @@ impl Deliveries {
         // The standard has the server discard a packet that is too large (section 3.1.2.11.4).
         if packet.len() > self.packet_bytes_max as usize {
             return None;
+        }
+        if packet_id.is_some() && self.source.may_repeat() {
+            packet[0] |= DUP_FLAG;
         }
         (event.packet_id, event.is_published) = (packet_id, true);
         self.quota -= u16::from(packet_id.is_some());

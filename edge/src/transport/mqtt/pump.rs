@@ -147,7 +147,8 @@ pub(super) fn record(deliveries: &Deliveries, checkpoints: &Checkpoints, is_open
     let expires_ms = checkpoints.expires_ms(is_open);
     let position = deliveries.position().expect("only persistent sessions are stored");
     let subscriptions = deliveries.subscriptions.clone();
-    Record { is_open, expires_ms, subscriptions, position }
+    let is_client_ahead = deliveries.is_client_ahead();
+    Record { is_open, expires_ms, subscriptions, position, is_client_ahead }
 }
 
 impl Pump {

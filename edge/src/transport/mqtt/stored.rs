@@ -47,18 +47,23 @@ pub(super) struct Record {
     pub(super) subscriptions: Subscriptions,
     /// The client has acknowledged everything up to here.
     pub(super) position: Position,
+    /// Whether the client may have received something after that. Encoded as an optional field.
+    #[serde(skip)]
+    pub(super) is_client_ahead: bool,
 }
 
 impl Record {
     /// Returns `None` if the session has expired or is unreadable.
     fn decode(stored: &Stored) -> Option<Self> {
-        let record: Self = codec::Reader::new(stored.value.as_deref()?).fields().ok()?;
+        let mut reader = codec::Reader::new(stored.value.as_deref()?);
+        let mut record: Self = reader.fields().ok()?;
+        record.is_client_ahead = reader.optional().ok()?;
         (record.expires_ms > unix_ms()).then_some(record)
     }
 
     fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
-        codec::write(self, &mut bytes);
+        codec::write(&(self, self.is_client_ahead), &mut bytes);
         bytes.into()
     }
 }
