@@ -70,6 +70,8 @@ struct Buckets {
     /// Randomly keyed, so that nobody can choose an ID that shares the bucket of another user.
     hasher: RandomState,
     sends: KeyedLimiter<UserHash>,
+    /// Charged a second's worth for each message while messages are shed.
+    shed_sends: KeyedLimiter<UserHash>,
     conversations: KeyedLimiter<UserHash>,
     /// See [`RateLimits::acquire_placement`].
     placements: KeyedLimiter<UserHash>,
@@ -120,6 +122,7 @@ impl Buckets {
         let quotas = Quotas::from_limits(limits);
         Self {
             sends: keyed(quotas.sends),
+            shed_sends: keyed(quotas.sends),
             conversations: keyed(quotas.conversations),
             placements: keyed(quotas.conversations),
             members: keyed(quotas.members),
@@ -248,8 +251,15 @@ impl RateLimits {
                 // Check the user first, so that a rejected message does not consume the tenant's
                 // quota.
                 let regional = self.regional.acquire(&actor.tenant, Some(user), SEND, 0);
-                let cost = if is_shedding { buckets.limits.sends_per_second } else { 1 };
-                let result = regional.and_then(|()| acquire_n(&buckets.sends, key, cost.into()));
+                let result = regional.and_then(|()| acquire_one(&buckets.sends, key));
+                // Only a message within the user's rate is shed, which counts as the edge's failure.
+                if is_shedding && result.is_ok() {
+                    let cost = buckets.limits.sends_per_second.into();
+                    acquire_n(&buckets.shed_sends, key, cost).map_err(|wait| {
+                        let wait_ms = wait.max(RETRY_MIN).as_millis();
+                        shedding::overloaded(u64::try_from(wait_ms).unwrap_or(u64::MAX))
+                    })?;
+                }
                 let result = result.and_then(|()| self.acquire_all_sends(&actor.tenant, &tenant));
                 (result, SEND, "messages", 1)
             }
@@ -267,13 +277,7 @@ impl RateLimits {
         };
         let result =
             result.and_then(|()| self.regional.acquire(&actor.tenant, Some(user), kind, count));
-        result.map_err(|wait| {
-            let wait = wait.max(RETRY_MIN);
-            if request == RequestKind::Send && is_shedding {
-                return shedding::overloaded(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
-            }
-            rate_limited(wait, kind, resource)
-        })
+        result.map_err(|wait| rate_limited(wait.max(RETRY_MIN), kind, resource))
     }
 
     /// Returns whether an opening may write its pair record before it is known to be new and allowed.
@@ -378,6 +382,7 @@ impl RateLimits {
         for buckets in all.iter().flat_map(|tenant| [&tenant.people, &tenant.bots]) {
             for bucket in [
                 &buckets.sends,
+                &buckets.shed_sends,
                 &buckets.conversations,
                 &buckets.placements,
                 &buckets.members,
@@ -472,11 +477,15 @@ mod tests {
         rates.set_shedding(true);
         for user in ["ann", "bob"] {
             // On a slow machine some tokens may have been refilled.
-            assert!((3..10).contains(&count_admitted(&rates, user, RequestKind::Send, 100)));
+            assert!((3..10).contains(&count_admitted(&rates, user, RequestKind::Send, 30)));
         }
         let refused = rates.acquire(&actor("ann"), RequestKind::Send).unwrap_err();
         assert_eq!(refused.code, ErrorCode::Overloaded);
         assert!(refused.retry_after_ms.is_some_and(|ms| ms <= 1_000), "{refused:?}");
+        let flood =
+            (0..1_000).filter_map(|_| rates.acquire(&actor("bob"), RequestKind::Send).err());
+        let shed = flood.filter(|refusal| refusal.code == ErrorCode::Overloaded).count();
+        assert!((20..100).contains(&shed), "beyond the user's rate it is `rate_limited`: {shed}");
         rates.set_shedding(false);
         assert!(count_admitted(&rates, "carl", RequestKind::Send, 60) == 60);
     }
