@@ -358,9 +358,11 @@ impl Running {
             let answer = match response.await {
                 Response::Moved(home) => MoveResponse::Moved(home),
                 Response::Answered(Ok(Answer::Moving(home))) => MoveResponse::Moving(home),
-                Response::Answered(Err(Refusal { retry_after_ms: Some(wait_ms), .. }))
-                    if !has_waited =>
-                {
+                Response::Answered(Err(Refusal {
+                    code: ErrorCode::Conflict,
+                    retry_after_ms: Some(wait_ms),
+                    ..
+                })) if !has_waited => {
                     has_waited = true;
                     tokio::time::sleep(Duration::from_millis(wait_ms)).await;
                     continue;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use conversation::moving::TENURES_MAX;
 use wire::change::{Event, Home};
 use wire::command::Actor;
 use wire::stream::FromOwner;
@@ -160,6 +161,21 @@ async fn a_send_catches_up_with_a_conversation_that_is_moved_without_pause() {
         }
     }
     panic!("the send followed five moves");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_beyond_the_limit_fails_at_once() {
+    let (mut harness, shard) = start_three_regions().await;
+    let edge = harness.edge(&node("r2/edge/1"));
+    let id = edge.group_in(shard);
+    edge.create(&actor("local", "ann"), id, &[]).await;
+    let core = &harness.cores[&node("r3/core/1")].core;
+    for (moves, to) in (0..=TENURES_MAX).zip([RegionId(2), shard.home].into_iter().cycle()) {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let moved = tokio::time::timeout(DEADLINE, core.move_conversation(id, to)).await.unwrap();
+        let expected = if moves < TENURES_MAX { Ok(to) } else { Err(ErrorCode::RateLimited) };
+        assert_eq!(moved.map(|home| home.shard.home).map_err(|it| it.code), expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

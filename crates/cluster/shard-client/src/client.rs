@@ -13,7 +13,7 @@ use topology::World;
 use wire::change::Home;
 use wire::command::{Actor, Answer, MeshCommand, Refusal};
 use wire::stream::{FromOwner, StreamEnd, ToOwner};
-use wire::{ConversationId, NodeId, ShardId, TenantId, UserId};
+use wire::{ConversationId, ErrorCode, NodeId, ShardId, TenantId, UserId};
 
 use crate::connect;
 use crate::owner_view::OwnerView;
@@ -338,8 +338,10 @@ impl Driver {
         if !self.pending.is_pending(rid) {
             return ResponseOutcome::Unsolicited;
         }
+        // A rate limit concerns one conversation and can last for days, so the caller decides.
         if let Response::Answered(Err(refusal)) = &response
             && refusal.code.is_retryable()
+            && refusal.code != ErrorCode::RateLimited
             && self.shared.retries
         {
             return ResponseOutcome::Resend;
