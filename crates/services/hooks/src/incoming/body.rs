@@ -93,10 +93,13 @@ impl Post {
             Draft { mentions, ..Draft::text(id, text) }
         });
         let no_text = || bad_request("no text found in body, text, blocks or attachments");
-        let name = value["username"].as_str().unwrap_or_default().replace(char::is_control, " ");
-        let name = name[..name.floor_char_boundary(NAME_BYTES)].trim();
+        let whole = value["username"].as_str().unwrap_or_default().replace(char::is_control, " ");
+        let whole = whole.trim();
+        let name = whole[..whole.floor_char_boundary(NAME_BYTES)].trim_end();
+        // An alert must not be lost for the length of its name, and no part of it either.
+        let meta = (name != whole).then(|| json!({"username": whole}).to_string());
         Ok(Self {
-            first: drafts.next().ok_or_else(no_text)?,
+            first: Draft { meta, ..drafts.next().ok_or_else(no_text)? },
             rest: drafts.collect(),
             username: (!name.is_empty()).then(|| names::name("username", name)).transpose()?,
             format: if discord::is_format_of(value) { Format::Discord } else { Format::Slack },
@@ -146,6 +149,8 @@ mod tests {
         assert_eq!(text(r#"{"text":7}"#), "7");
         let post = parse(&format!(r#"{{"text":"x","username":"a\nb{}"}}"#, "é".repeat(99)));
         assert_eq!(post.username.unwrap().as_str(), format!("a b{}", "é".repeat(62)));
+        assert_eq!(post.first.meta, Some(format!(r#"{{"username":"a b{}"}}"#, "é".repeat(99))));
+        assert_eq!(parse(r#"{"text":"x","username":" CI "}"#).first.meta, None);
     }
 
     #[test]
