@@ -43,7 +43,10 @@ async fn the_console_and_the_cli_warn_before_and_after_a_zone_loses_its_quorum()
     assert!(!mesh.run_ok(&["region", "status"]).contains("warning"));
     assert!(mesh.run_ok(&["region", "kill", "ap-south"]).contains("one failure away"));
     let kill = json!({"kind": "kill", "region": "eu-west", "dry_run": true});
-    let plan = http::post(&admin, "/v1/orders", &secret, kill).await.body["plan"].take();
+    // A body may start with a byte order mark.
+    let order =
+        http::request("POST", &admin, "/v1/orders", Some(&secret), format!("\u{feff}{kill}"));
+    let plan = order.await.unwrap().body["plan"].take();
     assert!(column(&plan["moves"], "to").is_empty(), "{plan}");
     assert_eq!(column(&plan["zones"], "quorum"), ["lost", "lost"]);
 

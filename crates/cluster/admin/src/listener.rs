@@ -159,12 +159,15 @@ async fn serve_connection(
     }
 }
 
-/// Reads the body within its limits, and keeps the response out of caches.
+/// Reads the body within its limits, removes a byte order mark, and keeps the response out of caches.
 async fn guard(request: Request, next: Next) -> Response {
     let (head, body) = request.into_parts();
     let body = tokio::time::timeout(READ_TIMEOUT, axum::body::to_bytes(body, BODY_BYTES_MAX));
     let mut response = match body.await {
-        Ok(Ok(body)) => next.run(Request::from_parts(head, body.into())).await,
+        Ok(Ok(body)) => {
+            let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
+            next.run(Request::from_parts(head, body.slice_ref(json).into())).await
+        }
         Ok(Err(_)) => problem(StatusCode::PAYLOAD_TOO_LARGE, "the body is too large or incomplete"),
         Err(_) => problem(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time"),
     };
