@@ -114,10 +114,17 @@ async fn a_restore_cannot_use_up_the_eras_of_a_destination() {
         command.args(["--era", era]);
         command
     };
+    let ledger = target.path().join("eu-west/ledger");
+    fs::create_dir_all(&ledger).unwrap();
     for era in ["18", "128", "129"] {
         assert_fails(restore(era), "pass at most 17").await;
     }
     assert!(!backups.path("eras").exists());
+    let entries = fs::read_dir(target.path()).unwrap();
+    let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
+    names.sort();
+    assert_eq!(names, ["eu-west", "hearth.lock"], "a refused restore removes what it has added");
+    assert!(ledger.exists());
 
     // The error tells the operator how to record an era that was used elsewhere.
     fs::create_dir(backups.path("eras")).unwrap();

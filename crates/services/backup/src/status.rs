@@ -147,6 +147,14 @@ pub(crate) async fn is_restored_from(zone: &ZoneAccess, id: &str) -> Result<bool
     Ok(read(&*zone.raw, &zone.zone, RESTORE).await? == restore_mark(id, Phase::Finished))
 }
 
+/// Returns whether a restore has begun to write to the zone.
+///
+/// # Errors
+/// Fails if the store is unavailable.
+pub async fn has_restore_begun(zone: &ZoneAccess) -> Result<bool, StoreError> {
+    Ok(read(&*zone.raw, &zone.zone, RESTORE).await? != Position::default())
+}
+
 /// Returns how far this backup has been restored. Fails if the zone holds another one.
 pub(crate) async fn restore_phase(
     zone: &ZoneAccess,

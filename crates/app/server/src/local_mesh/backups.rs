@@ -1,5 +1,6 @@
 //! Backs up and restores the data directory of a local mesh.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -308,6 +309,7 @@ pub(crate) async fn restore(
     }
     let data = Data::open(dir)?;
     check_empty(dir, &world, &marker)?;
+    let earlier_entries = entries(dir);
     auth::private::replace(&dir.join(RESTORE_MARKER), marker.as_bytes())?;
     create_private_dir(&LocalMesh::keys(dir))?;
     for (name, content) in &settings {
@@ -318,7 +320,12 @@ pub(crate) async fn restore(
     for backup in backups {
         zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));
     }
-    let repeated = Box::pin(backup::restore(&zones, options)).await?;
+    let repeated = Box::pin(backup::restore(&zones, options)).await;
+    if repeated.is_err() && is_untouched(&zones).await {
+        target.store.close();
+        remove_added(dir, &earlier_entries);
+    }
+    let repeated = repeated?;
     if options.is_drill {
         for (zone, backup) in &zones {
             Box::pin(inspect(zone, backup)).await?;
@@ -353,6 +360,30 @@ pub(crate) async fn restore(
     fs::remove_file(dir.join(RESTORE_MARKER))?;
     fs::File::open(dir)?.sync_all()?;
     Ok(repeated)
+}
+
+async fn is_untouched(zones: &[(ZoneAccess, &Backup)]) -> bool {
+    for (zone, _) in zones {
+        if backup::status::has_restore_begun(zone).await.unwrap_or(true) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Lists two levels of a directory, which include everything that [`check_empty`] allows.
+fn entries(dir: &Path) -> BTreeSet<PathBuf> {
+    let top = witnesses::children(dir);
+    top.iter().flat_map(witnesses::children).chain(top.iter().cloned()).collect()
+}
+
+/// Undoes a refused restore. The marker goes last, so that nothing can start on the remains.
+fn remove_added(dir: &Path, earlier_entries: &BTreeSet<PathBuf>) {
+    let mut added: Vec<_> = entries(dir).difference(earlier_entries).cloned().collect();
+    added.sort_by_key(|path| path.ends_with(RESTORE_MARKER));
+    _ = added.iter().filter(|path| path.exists()).try_for_each(|path| {
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+    });
 }
 
 /// Deletes the record that a drill has made outside its directory.

@@ -370,6 +370,6 @@ fn remove_if_abandoned(record: &Path) -> io::Result<()> {
     if is_abandoned { fs::remove_dir_all(record) } else { Ok(()) }
 }
 
-fn children(dir: impl AsRef<Path>) -> Vec<PathBuf> {
+pub(super) fn children(dir: impl AsRef<Path>) -> Vec<PathBuf> {
     fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }
