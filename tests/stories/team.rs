@@ -245,9 +245,14 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
     server.kill().await;
     for lost in ["data/main/store", "data/main"] {
         fs::remove_dir_all(server.path(lost)).unwrap();
-        let emptied = server.run(&format!("hearth up {args} --accept-loss main")).await;
-        let log = String::from_utf8_lossy(&emptied.stderr);
-        assert!(log.contains("has lost its whole database") && !emptied.status.success(), "{log}");
+        for option in ["", " --accept-loss main"] {
+            let emptied = server.run(&format!("hearth up {args}{option}")).await;
+            let log = String::from_utf8_lossy(&emptied.stderr);
+            assert!(
+                log.contains("has lost its whole database") && !emptied.status.success(),
+                "{log}"
+            );
+        }
     }
 }
 

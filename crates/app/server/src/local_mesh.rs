@@ -50,7 +50,7 @@ use control_api::out;
 use net::Net as _;
 use nix::sys::stat::{Mode, umask};
 use serde_json::Value;
-use store::embedded::{Finding, OpenReport};
+use store::embedded::{Finding, OpenError, OpenReport};
 use tasks::{Signal, Signals, Tasks};
 use wire::{NodeId, NodeRole, RegionId};
 
@@ -271,7 +271,15 @@ fn open(
         accept_loss,
         redis,
     };
-    let (mut resources, report) = Resources::open(data, loaded, ports, &settings)?;
+    let opened = Resources::open(data, loaded, ports, &settings);
+    // The store's own error suggests accepting the loss, which the schedule would refuse.
+    if let (Some(schedule), Err(error)) = (&schedule, &opened)
+        && let Some(OpenError::Destroyed { emptied: Some(id), .. }) = error.downcast_ref()
+        && let Some(zone) = world.zone(*id)
+    {
+        schedule.check_emptied(zone, data.dir())?;
+    }
+    let (mut resources, report) = opened?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
     if let Some(schedule) = schedule.as_ref().filter(|_| !report.unsettled.is_empty()) {

@@ -90,16 +90,24 @@ impl Schedule {
                     return Err(concise(error).context(format!("--backup-to {}", self.to.url)));
                 }
             }
-            ensure!(
-                identity.is_some() || !self.history.last_success_ms.contains_key(&zone.name),
-                "zone {} has lost its whole database, but it has backups. Fix: move {} away, except \
-                 for any `ledger` directories, and run `{}`; or start without --backup-to \
-                 to give the data up",
-                zone.name,
-                resources.data_dir.display(),
-                restore_command(&self.to, &resources.data_dir)
-            );
+            if identity.is_none() {
+                self.check_emptied(zone, &resources.data_dir)?;
+            }
         }
+        Ok(())
+    }
+
+    /// Refuses a zone that has lost its whole database, if it has backups.
+    pub(super) fn check_emptied(&self, zone: &Zone, data_dir: &Path) -> anyhow::Result<()> {
+        ensure!(
+            !self.history.last_success_ms.contains_key(&zone.name),
+            "zone {} has lost its whole database, but it has backups. Fix: move {} away, except \
+             for any `ledger` directories, and run `{}`; or start without --backup-to \
+             to give the data up",
+            zone.name,
+            data_dir.display(),
+            restore_command(&self.to, data_dir)
+        );
         Ok(())
     }
 

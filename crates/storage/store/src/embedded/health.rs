@@ -391,7 +391,7 @@ impl Shared {
         let sources: Vec<_> = self.replicas().filter_map(source).collect();
         let lost = rebuild.lost_zones(&sources, |zone| self.zones[&zone].len());
         if !lost.is_empty() {
-            return Err(rebuild.refusal(&lost, &[rebuild.replica.name]));
+            return Err(rebuild.refusal(&lost, &[rebuild.replica.name], None));
         }
         rebuild.run(&sources, Vec::new())
     }

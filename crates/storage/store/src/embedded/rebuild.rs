@@ -115,13 +115,19 @@ impl<'a> Rebuild<'a> {
     }
 
     /// Returns the error for `lost` zones. `regions` are all those whose loss must be accepted.
-    pub(super) fn refusal(&self, lost: &BTreeMap<ZoneId, String>, regions: &[&str]) -> OpenError {
+    pub(super) fn refusal(
+        &self,
+        lost: &BTreeMap<ZoneId, String>,
+        regions: &[&str],
+        emptied: Option<ZoneId>,
+    ) -> OpenError {
         OpenError::Destroyed {
             name: self.replica.name.to_owned(),
             file: self.loss.file.clone(),
             detail: self.loss.detail.clone(),
             reason: lost.values().cloned().collect::<Vec<_>>().join(". "),
             regions: regions.iter().map(ToString::to_string).collect(),
+            emptied,
         }
     }
 

@@ -155,6 +155,8 @@ pub enum OpenError {
         reason: String,
         /// The names of all regions that have lost records.
         regions: Box<[String]>,
+        /// A zone of which no region has anything left.
+        emptied: Option<ZoneId>,
     },
     /// All regions are older copies, and the options do not accept that.
     #[error("the data directory is an older copy")]

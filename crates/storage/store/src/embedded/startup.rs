@@ -154,7 +154,12 @@ impl<'a> Startup<'a> {
             lossy().find(|(it, _)| !is_deliberate && !accepted.contains(&it.replica.region));
         if let Some((rebuild, lost)) = refused {
             let regions: Vec<_> = lossy().map(|(it, _)| it.replica.name).collect();
-            return Err(rebuild.refusal(lost, &regions));
+            let emptied = lost.keys().copied().find(|zone| {
+                let mut holders = rebuilds.iter().filter(|it| it.replica.zones.contains(zone));
+                holders.all(|it| !it.replica.files.store().exists())
+                    && sources.iter().all(|it| !it.zones.contains(zone))
+            });
+            return Err(rebuild.refusal(lost, &regions, emptied));
         }
         for (mut rebuild, lost) in rebuilds.into_iter().zip(losses) {
             rebuild.is_stale &= !is_restore;
