@@ -8,6 +8,7 @@
 import { checkRequest, checkResponse, type Exchange } from "./core/encrypted.ts";
 import { Rotation } from "./core/rotation.ts";
 import { asHearthError, type HearthError, isPermanent, isTokenRejected } from "./error.ts";
+import { idList, split } from "./http/ids.ts";
 import type { Call, Method } from "./http/routes.ts";
 import { request } from "./http/transport.ts";
 import { EDGES_MAX } from "./nearest.ts";
@@ -20,6 +21,8 @@ const ATTEMPT_MS = 20_000;
 /** An edge that another has replaced counts as silent if it does not respond within this time. */
 const SILENCE_MS = 2_000;
 const WITHOUT_TOKEN = ["/v1/config", "/v1/dev/token"];
+/** The routes that take `ids`, each with the field of its results. */
+const LOOKUPS: Record<string, string> = { "/v1/users": "users", "/v1/presence": "presence" };
 
 interface Input {
   path?: Record<string, string | number>;
@@ -80,12 +83,24 @@ export class Http {
       const id = String(input.path?.id ?? "");
       const exchange: Exchange = { ...input, method: method.toUpperCase(), route, id };
       checkRequest(exchange);
-      exchange.response = await this.unchecked(exchange.method, route, input);
+      exchange.response = await this.#inParts(exchange.method, route, input);
       checkResponse(exchange);
       await this.#settings.inspect?.(exchange);
       return exchange.response;
     };
     return call as unknown as Call<M>;
+  }
+
+  /** Splits a request whose `ids` do not fit into one URL, and joins the results. */
+  async #inParts(method: string, route: string, input: Input): Promise<unknown> {
+    const [field, ids] = [LOOKUPS[route], input.query?.ids];
+    if (!field || typeof ids !== "string") return this.unchecked(method, route, input);
+    const parts: Record<string, unknown[]>[] = [];
+    for (const users of split(ids.split(","))) {
+      const query = { ...input.query, ids: idList(users) };
+      parts.push((await this.unchecked(method, route, { ...input, query })) as (typeof parts)[0]);
+    }
+    return { ...parts[0], [field]: parts.flatMap((part) => part[field] ?? []) };
   }
 
   /** For this package's own use. It skips the checks that protect encrypted conversations. */
@@ -159,11 +174,6 @@ function isFinal(error: HearthError, previous: HearthError | undefined): boolean
 function withKey(body: unknown, { randomBytes }: HttpOptions): unknown {
   const group = body as { client_group_id?: string | null };
   return { ...group, client_group_id: group.client_group_id ?? newMessageId(randomBytes) };
-}
-
-/** Returns the value of an `ids` or `watch` parameter, in which a tab stands for a comma. */
-export function idList(users: readonly string[]): string {
-  return users.map((user) => user.replaceAll(",", "\t")).join();
 }
 
 function targetOf(route: string, { path = {}, query = {} }: Input): string {

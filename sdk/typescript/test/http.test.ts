@@ -4,7 +4,7 @@
  */
 
 import { expect, expectTypeOf, test, vi } from "vitest";
-import { type GroupPayload, Http } from "../src/index.ts";
+import { type GroupPayload, Http, idList } from "../src/index.ts";
 
 vi.useFakeTimers();
 
@@ -119,4 +119,23 @@ test.each([
   http.prefer("http://c");
   await vi.advanceTimersByTimeAsync(3_000);
   expect(requests).toEqual(expected);
+});
+
+test("a long list of IDs is split over several requests", async () => {
+  const users = Array.from({ length: 200 }, (_, n) => `${n},${"é".repeat(60)}`);
+  const http = new Http({
+    edges: ["http://a"],
+    fetch: async (url) => {
+      if (String(url).length > 8_192) return new Response("", { status: 431 });
+      const ids = new URL(String(url)).searchParams.get("ids")?.split(",") ?? [];
+      const found = ids.map((id) => ({ user_id: id.replace("\t", ",") }));
+      return Response.json({ users: found, presence: found, next: null });
+    },
+  });
+  const query = { ids: idList(users) };
+  const found = users.map((user_id) => ({ user_id }));
+  expect(await http.get("/v1/users", { query })).toMatchObject({ users: found, next: null });
+  expect((await http.get("/v1/presence", { query })).presence).toEqual(found);
+  const search = http.get("/v1/users", { query: { cursor: "x".repeat(9_000) } });
+  await expect(search).rejects.toMatchObject({ code: "too_large" });
 });

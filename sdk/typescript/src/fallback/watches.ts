@@ -3,12 +3,8 @@
  * change, and the others are looked up with each heartbeat. No I/O.
  */
 
-import { idList } from "../http.ts";
+import { idList, split } from "../http/ids.ts";
 import type { PresencePayload } from "../types.gen.ts";
-
-const LIST_USERS_MAX = 200;
-/** Leaves room for a cursor within the 8 KiB to which common proxies limit a URL. */
-const LIST_BYTES_MAX = 3_000;
 
 export class Watches {
   readonly #users = new Set<string>();
@@ -40,20 +36,4 @@ export class Watches {
     const unstreamed = new Set(split(this.#users).slice(1).flat());
     return this.lists(users.filter((user) => unstreamed.has(user) && !this.#reported.has(user)));
   }
-}
-
-/** Splits users into lists that each fit into a URL. */
-function split(users: Iterable<string>): string[][] {
-  const lists: string[][] = [];
-  let bytes = Infinity;
-  for (const user of users) {
-    const size = encodeURIComponent(`${user},`).length;
-    if (bytes + size > LIST_BYTES_MAX || lists.at(-1)?.length === LIST_USERS_MAX) {
-      lists.push([]);
-      bytes = 0;
-    }
-    lists.at(-1)?.push(user);
-    bytes += size;
-  }
-  return lists;
 }

@@ -36,8 +36,9 @@ export async function fetchOk(send: typeof fetch, attempt: Attempt): Promise<Res
   // An intermediate proxy may respond without a problem document.
   const problem: Problem | undefined = await response.json().catch(() => undefined);
   const headerMs = Number(response.headers.get("retry-after")) * 1_000 || undefined;
+  const isTooLarge = [413, 414, 431].includes(response.status);
   throw new HearthError({
-    code: problem?.code ?? "unreachable",
+    code: problem?.code ?? (isTooLarge ? "too_large" : "unreachable"),
     message: problem?.detail ?? `status ${response.status}`,
     retryAfterMs: problem?.retry_after_ms ?? headerMs,
     alternatives: problem?.alternatives,
