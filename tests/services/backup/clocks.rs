@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use hearth_stories::mesh::{Mesh, load_world};
 use hearth_stories::user::{User, text};
-use hearth_stories::{erasure, eventually};
+use hearth_stories::{erasure, eventually, media};
 use serde_json::{Value, json};
 use tasks::clock::unix_ms;
 
@@ -240,4 +240,55 @@ async fn a_backup_from_the_future_does_not_bring_back_a_deleted_message() {
     mesh.start();
     let history = admin(&mesh).get(&format!("/v1/conversations/{group}/messages")).await;
     assert_eq!(history["messages"][0]["deleted"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn links_and_edit_windows_from_the_future_do_not_outlive_their_period() {
+    let mut mesh = Mesh::in_world(&(load_world("one-region") + "edit_window_s = 1\n"));
+    mesh.restart_with_clock("+10h");
+    let root = admin(&mesh);
+    let group = root.group(&[]).await;
+    let invites = format!("/v1/groups/{group}/invites");
+    let brief = root.request_ok("POST", &invites, json!({"ttl_s": 1})).await;
+    let (lasting, seq) = (root.invite(&group).await, root.send(&group, "ahead").await);
+    let file = root.upload(b"ahead").await;
+    let url = root.metadata(&file).await.body["url"].take();
+
+    mesh.restart_with_clock("+1h");
+    let bob = User::with_roles(&mesh, "demo", "bob", &[]);
+    let message = format!("/v1/conversations/{group}/messages/{seq}");
+    let edit = json!({"client_msg_id": "late", "body": "late"});
+    let codes = [
+        bob.join(&format!("/v1/invites/{}", text(&brief["code"]))).await,
+        bob.join(&lasting).await,
+        admin(&mesh).code("PATCH", &message, edit).await,
+        media::fetch("GET", &url, &[], b"").await.status().as_u16().to_string(),
+    ];
+    assert_eq!(codes, ["invite_expired", "ok", "forbidden", "403"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn suspensions_and_uploads_from_the_future_count_from_the_correction() {
+    let services = tempfile::NamedTempFile::new().unwrap();
+    let mut mesh =
+        Mesh::for_load_with("one-region", &["--services", services.path().to_str().unwrap()]);
+    let bob = async |mesh: &Mesh| {
+        User::with_roles(mesh, "demo", "bob", &[]).code("GET", "/v1/inbox", Value::Null).await
+    };
+    mesh.restart_with_clock("+365d");
+    let suspension = json!({"reason": "spam", "duration_s": 1_800});
+    admin(&mesh).request_ok("PUT", "/v1/moderation/suspensions/bob", suspension).await;
+    let file = admin(&mesh).upload(b"unused").await;
+
+    fs::write(services.path(), "[media]\norphan_ttl_s = 2\nsweep_interval_s = 1\n").unwrap();
+    mesh.restart_with_clock("+0");
+    assert_eq!(bob(&mesh).await, "forbidden");
+    let root = admin(&mesh);
+    let is_removed = || async { (root.metadata(&file).await.status == 404).then_some(()) };
+    eventually("the removal of the upload", is_removed).await;
+    mesh.restart_with_clock("+1h");
+    eventually("the end of the suspension", || async { (bob(&mesh).await == "ok").then_some(()) })
+        .await;
 }

@@ -21,6 +21,20 @@ pub fn after(last_ms: u64, now_ms: u64) -> u64 {
     if is_future(last_ms, now_ms) { now_ms } else { now_ms.max(last_ms) }
 }
 
+/// Returns whether a period is running, for callers that cannot store when they [`found`] its start.
+/// One that starts further in the future than it is long does not run, so a wrong date at most doubles it.
+#[must_use]
+pub fn is_running(start_ms: u64, end_ms: u64, now_ms: u64) -> bool {
+    now_ms < end_ms && !is_future(start_ms, now_ms + end_ms.saturating_sub(start_ms))
+}
+
+/// Returns the time since which a date is known to be in the future, given the previous result. A period
+/// counts from that time. The date itself stays, because the present clock may be the wrong one.
+#[must_use]
+pub fn found(ts_ms: u64, found_ms: Option<u64>, now_ms: u64) -> Option<u64> {
+    is_future(ts_ms, now_ms).then(|| found_ms.map_or(now_ms, |ms| ms.min(now_ms)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

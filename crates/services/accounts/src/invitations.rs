@@ -44,7 +44,8 @@ impl Invitation {
     }
 
     fn is_open(&self) -> bool {
-        self.uses < self.max_uses && unix_ms() < self.expires_at_ms
+        self.uses < self.max_uses
+            && conversation::dates::is_running(self.created_ms, self.expires_at_ms, unix_ms())
     }
 }
 
@@ -225,6 +226,8 @@ mod tests {
             [true, false, false]
         );
         assert!(!Invitation { expires_at_ms: unix_ms() - 1, ..new() }.is_open());
+        let created_ms = unix_ms() + 86_400_000;
+        assert!(!Invitation { created_ms, expires_at_ms: created_ms + 1, ..new() }.is_open());
         let invitation = new();
         assert_eq!(invitation.expires_at_ms - invitation.created_ms, 3_600_000);
     }

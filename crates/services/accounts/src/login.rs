@@ -8,6 +8,7 @@
 //! - a token of any age is recognised without a list;
 //! - a store that was restored from a backup accepts the tokens that were issued since.
 
+use conversation::dates;
 use data_encoding::HEXLOWER;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,9 @@ pub(crate) struct Login {
     #[serde(default)]
     pub(crate) has_ended: bool,
     pub(crate) started_ms: u64,
+    /// When a refresh first [found](dates::found) the start to be in the future.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    found_ms: Option<u64>,
     pub(crate) refreshed_ms: u64,
     key: String,
     generation: u64,
@@ -68,6 +72,7 @@ impl Login {
             user_generation: issued.generation.unwrap_or(UNNUMBERED),
             has_ended: false,
             started_ms: issued.user_ms,
+            found_ms: None,
             refreshed_ms: issued.user_ms,
             key: service::random_hex(),
             generation: 0,
@@ -99,7 +104,9 @@ impl Login {
     }
 
     pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
-        now_ms >= (self.refreshed_ms + IDLE_MS).min(self.started_ms + LIFETIME_MS)
+        let start_ms =
+            dates::found(self.started_ms, self.found_ms, now_ms).unwrap_or(self.started_ms);
+        now_ms >= (self.refreshed_ms + IDLE_MS).min(start_ms + LIFETIME_MS)
     }
 
     /// Returns why the login no longer works, unless it has only expired.
@@ -121,6 +128,7 @@ impl Login {
             return false;
         }
         self.generation = successor;
+        self.found_ms = dates::found(self.started_ms, self.found_ms, now_ms);
         // A clock that is briefly far behind must not make the login look idle.
         self.refreshed_ms = now_ms.max(self.refreshed_ms.saturating_sub(IDLE_MS / 4));
         true
@@ -169,6 +177,7 @@ mod tests {
         let mut login = Login { started_ms: now_ms, refreshed_ms: now_ms, ..login() };
         assert!(!login.has_expired(0) && login.rotate(&current(&login), 0));
         assert!(!login.has_expired(now_ms));
+        assert!(login.has_expired(LIFETIME_MS), "a start that stays in the future was wrong");
     }
 
     #[test]

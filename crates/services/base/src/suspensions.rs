@@ -170,7 +170,9 @@ impl Suspensions {
     }
 
     pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {
-        self.change(&suspension.user_id, |bars| bars.suspension = Some(suspension.clone())).await
+        let impose =
+            |bars: &mut Bars| (bars.suspension, bars.found_ms) = (Some(suspension.clone()), None);
+        self.change(&suspension.user_id, impose).await
     }
 
     /// Changes a user's entry atomically. It replaces that of their placeholder.

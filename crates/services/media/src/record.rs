@@ -299,6 +299,21 @@ impl Record {
         self.references.values().any(|reference| matches!(reference, Reference::Posted { .. }))
     }
 
+    /// Replaces the dates that are in the future with a time at which the file is known to have existed.
+    /// Returns whether there were any.
+    pub(crate) fn redate(&mut self, now_ms: u64, existed_ms: u64) -> bool {
+        let pending = self.references.values_mut().filter_map(|reference| {
+            if let Reference::Pending { at_ms, .. } = reference { Some(at_ms) } else { None }
+        });
+        let mut has_changed = false;
+        for ms in pending.chain([&mut self.created_ms]) {
+            if conversation::dates::is_future(*ms, now_ms) {
+                (*ms, has_changed) = (existed_ms, true);
+            }
+        }
+        has_changed
+    }
+
     /// Returns whether the file may be removed, provided that it is not its owner's avatar.
     pub(crate) fn is_orphan(&self, cutoff_ms: u64) -> bool {
         self.references.is_empty()

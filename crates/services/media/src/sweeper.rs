@@ -14,6 +14,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::path::Path;
 use objects::{Storage, failed};
 use service::jobs::{self, Job, Next};
+use tasks::clock::unix_ms;
 use topology::world::Tenant;
 use wire::command::Refusal;
 use wire::{TenantId, ZoneId};
@@ -96,7 +97,8 @@ async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
     review_deferred(shared, &tenant.id).await
 }
 
-/// Streams the files whose markers were written at or before the cutoff.
+/// Streams the files whose markers were written at or before the cutoff. A marker with a future date is
+/// written again, so that it ages from now.
 pub(crate) fn marked_files(
     shared: &Arc<Shared>,
     storage: &Storage,
@@ -107,9 +109,19 @@ pub(crate) fn marked_files(
     let markers = storage.objects.list(Some(&Path::from_iter([area, tenant.as_str()])));
     let (shared, tenant) = (shared.clone(), tenant.clone());
     let files = markers.map_err(failed).try_filter_map(move |marker| {
-        let is_old = marker.last_modified.timestamp_millis().unsigned_abs() <= cutoff_ms;
-        let id = marker.location.filename().filter(|_| is_old);
-        std::future::ready(Ok(id.and_then(|id| shared.file(&tenant, id).ok())))
+        let marked_ms = marker.last_modified.timestamp_millis().unsigned_abs();
+        let file = marker.location.filename().and_then(|id| shared.file(&tenant, id).ok());
+        async move {
+            if marked_ms <= cutoff_ms {
+                return Ok(file);
+            }
+            if let Some(file) = file
+                && conversation::dates::is_future(marked_ms, unix_ms())
+            {
+                file.own_storage().await?.mark(&marker.location).await?;
+            }
+            Ok::<_, Refusal>(None)
+        }
     });
     files.boxed()
 }
@@ -117,7 +129,18 @@ pub(crate) fn marked_files(
 /// Processes a file whose marker is due. A posted file needs no marker, because deleting its last
 /// message requests a review in every region that its record lists.
 async fn process_due(file: &File) -> Result<(), Refusal> {
-    let posted = file.record().await?.filter(Record::is_posted);
+    let record = file.record().await?;
+    // The marker proves an age that dates in the future would deny.
+    let existed_ms = cutoff_ms(file.shared.config.orphan_ttl_s);
+    let redate = |record: &mut Record| !record.is_posted() && record.redate(unix_ms(), existed_ms);
+    if record.clone().as_mut().is_some_and(redate) {
+        let update = |mut stored: Option<Record>| {
+            _ = stored.as_mut().map(redate);
+            Ok(stored)
+        };
+        Box::pin(file.table().update(&file.id.to_string(), update)).await?;
+    }
+    let posted = record.filter(Record::is_posted);
     if let Some(content) = posted.as_ref().and_then(Record::content)
         && file.regions(Some(content)).contains(&file.shared.context.node.region)
     {

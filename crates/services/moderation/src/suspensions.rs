@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use serde::Deserialize;
-use service::suspensions::{PartUpdate, Suspension, Suspensions, poll_reply};
+use service::suspensions::{Bars, PartUpdate, Suspension, Suspensions, poll_reply};
 use service::{Call, Reply, ServiceContext, naming, sanctions};
 use tasks::clock::unix_ms;
 use wire::change::StreamPosition;
@@ -94,5 +94,22 @@ pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, 
         let position = epoch.map(Epoch).zip(ver).map(|(epoch, ver)| StreamPosition { epoch, ver });
         suspensions.part_update(part, position).await?
     };
+    count_down(context, suspensions, &update);
     Ok(poll_reply(version, update))
+}
+
+/// Ends the suspensions that a wrong clock has dated, once they are served. Edges read the whole list
+/// every few minutes, so this needs no timer, and the next read repeats it after a failure.
+fn count_down(context: &ServiceContext, list: Suspensions, read: &PartUpdate<UserId, Bars>) {
+    let entries = read.entries.iter().filter_map(|(_, bars)| bars.clone());
+    let users: Vec<UserId> =
+        entries.filter_map(|mut bars| bars.count_down(unix_ms()).then_some(bars.user_id)).collect();
+    if users.is_empty() {
+        return;
+    }
+    context.tasks.spawn_until_stop("misdated suspensions", async move {
+        for user in users {
+            _ = Box::pin(list.change(&user, |bars| _ = bars.count_down(unix_ms()))).await;
+        }
+    });
 }

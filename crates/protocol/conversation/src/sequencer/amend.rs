@@ -12,6 +12,7 @@ use super::draft::check_not_empty;
 use super::reactions::{self, ReactionChange};
 use super::targets::{MessageMeta, Target};
 use super::{Caller, Conversation, Decision, Outcome, check_draft, not_found};
+use crate::dates;
 use crate::dedupe::{DedupeEntry, FORGOTTEN, fingerprint_of_amendment};
 use crate::moving::DecisionContext;
 use crate::projection::{LoadedMessage, RequiredMessage};
@@ -198,9 +199,9 @@ impl Conversation {
                 return Err(Refusal::new(ErrorCode::Forbidden, message));
             }
             Amendment::Edit(_)
-                if context
-                    .edit_window_ms
-                    .is_some_and(|window| ts_ms.saturating_sub(sent.ts_ms) >= window) =>
+                if context.edit_window_ms.is_some_and(|window| {
+                    !dates::is_running(sent.ts_ms, sent.ts_ms + window, ts_ms)
+                }) =>
             {
                 let message = "it is too late to edit this message";
                 return Err(Refusal::new(ErrorCode::Forbidden, message));

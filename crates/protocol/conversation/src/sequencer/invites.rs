@@ -16,6 +16,7 @@ use wire::limits::{INVITE_MS_MAX, INVITES, INVITES_PER_MEMBER};
 use wire::{ErrorCode, InviteKey, UserId};
 
 use super::{Caller, Conversation, Decision, Outcome};
+use crate::dates;
 use crate::moving::DecisionContext;
 use crate::projection::InviteRow;
 use crate::rights::{self, Action};
@@ -60,6 +61,12 @@ fn is_used_up(invite: &Invite) -> bool {
 }
 
 fn is_valid(invite: &Invite, now_ms: u64) -> bool {
+    may_be_valid(invite, now_ms)
+        && dates::is_running(invite.created_ms, invite.expires_at_ms, now_ms)
+}
+
+/// Returns whether an invite is valid now or later.
+fn may_be_valid(invite: &Invite, now_ms: u64) -> bool {
     !invite.revoked && !is_used_up(invite) && now_ms < invite.expires_at_ms
 }
 
@@ -149,7 +156,8 @@ impl Conversation {
         changed: MembersChanged,
     ) -> Decision {
         let is_affected = |invite: &&Invite| {
-            is_valid(invite, context.now_ms) && changed.removed.binary_search(&invite.by).is_ok()
+            may_be_valid(invite, context.now_ms)
+                && changed.removed.binary_search(&invite.by).is_ok()
         };
         let invites: Vec<Invite> =
             self.invites.0.values().filter(is_affected).map(revoked).collect();

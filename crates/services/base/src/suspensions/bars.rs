@@ -1,5 +1,6 @@
 //! A user's entry in the list of suspensions.
 
+use conversation::dates;
 use serde::{Deserialize, Serialize};
 use wire::UserId;
 
@@ -17,6 +18,9 @@ pub struct Bars {
     /// It may have ended.
     pub suspension: Option<Suspension>,
     pub deactivation: Option<Deactivation>,
+    /// When the start of a timed suspension was first [found](dates::found) to be in the future.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) found_ms: Option<u64>,
 }
 
 /// The deactivation of a built-in account.
@@ -41,6 +45,7 @@ enum Stored {
         user_id: UserId,
         suspension: Option<Suspension>,
         deactivation: Option<Deactivation>,
+        found_ms: Option<u64>,
     },
 }
 
@@ -55,8 +60,8 @@ impl From<Stored> for Bars {
                 let user_id = suspension.user_id.clone();
                 Self { suspension: Some(suspension), ..Self::none(user_id) }
             }
-            Stored::Both { user_id, suspension, deactivation } => {
-                Self { user_id, suspension, deactivation }
+            Stored::Both { user_id, suspension, deactivation, found_ms } => {
+                Self { user_id, suspension, deactivation, found_ms }
             }
         }
     }
@@ -64,7 +69,7 @@ impl From<Stored> for Bars {
 
 impl Bars {
     pub(super) fn none(user_id: UserId) -> Self {
-        Self { user_id, suspension: None, deactivation: None }
+        Self { user_id, suspension: None, deactivation: None, found_ms: None }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -74,6 +79,20 @@ impl Bars {
     /// Returns when the user is admitted again, unless one of the states has to be lifted.
     pub(super) fn until_ms(&self) -> Option<u64> {
         if self.deactivation.is_some() { None } else { self.suspension.as_ref()?.until_ms }
+    }
+
+    /// Ends a timed suspension whose start has been in the future for its whole duration. Returns whether
+    /// the entry has changed.
+    pub fn count_down(&mut self, now_ms: u64) -> bool {
+        let Some(Suspension { ts_ms, until_ms: Some(until_ms), .. }) = self.suspension else {
+            return false;
+        };
+        let found_ms = dates::found(ts_ms, self.found_ms, now_ms);
+        if found_ms.is_some_and(|ms| now_ms - ms >= until_ms.saturating_sub(ts_ms)) {
+            (self.suspension, self.found_ms) = (None, None);
+            return true;
+        }
+        std::mem::replace(&mut self.found_ms, found_ms) != found_ms
     }
 
     /// Returns who has imposed the states that are in force.

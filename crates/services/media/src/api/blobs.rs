@@ -64,6 +64,10 @@ async fn authorize(
 ) -> Result<(File, Record, Ticket), Refusal> {
     let text = head.path.first().and_then(|locator| Some(parse_locator(locator)?.2));
     let (ticket, signature) = text.and_then(Ticket::parse).ok_or_else(invalid)?;
+    let latest_ms = unix_ms() + u64::from(shared.config.url_ttl_s) * 1_000;
+    if conversation::dates::is_future(ticket.expires_at_ms, latest_ms) {
+        return Err(invalid());
+    }
     let file = shared.file(&head.tenant, &ticket.id.to_string())?;
     let record = file.record().await?.ok_or_else(not_found)?;
     if ticket.is_valid(&signature, &record.key, unix_ms()) {
