@@ -186,7 +186,9 @@ impl Pages {
     /// Writes the activity times that a search has read to the user stream, so that later searches
     /// need not read them again.
     fn save_activity(&self, stream: ConversationId, actor: &Actor, activities: &[Activity]) {
-        if activities.len() < SAVE_ACTIVITY_MIN {
+        // A note that dates a message from the future changes the order, and is not just a saving.
+        let has_date = activities.iter().any(|it| it.ts_ms < it.until_ms);
+        if activities.len() < SAVE_ACTIVITY_MIN && !has_date {
             return;
         }
         for chunk in activities.chunks(ACTIVITIES_PER_NOTE) {
@@ -234,7 +236,8 @@ impl Pages {
             if let Some(heads) = &line.heads {
                 item.name =
                     heads.new_name.clone().or(item.name.take()).or(line.created_name.take());
-                if let Some(last) = heads.last_message {
+                // A search has already dated its items.
+                if let Some(last) = heads.last_message.filter(|last| last.seq != item.head_seq) {
                     (item.head_seq, item.last_ts_ms) = (last.seq, item.last_ts_ms.max(last.ts_ms));
                 }
             }

@@ -554,7 +554,7 @@ impl Homes {
             for id in wanted {
                 let rules = &self.home(id).state;
                 let last = LastMessage { seq: rules.head_seq(), ts_ms: rules.last_ts_ms() };
-                search.record_head(id, Some(last), last.ts_ms, 0);
+                search.record_head(id, Some(last), last.ts_ms, u64::MAX);
             }
         }
         let (lines, next) = search.page(0);

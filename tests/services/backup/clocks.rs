@@ -156,6 +156,7 @@ async fn a_message_with_a_future_date_affects_nothing_after_the_correction() {
     root.send(&group, "ahead").await;
     let created_ahead = root.group(&[]).await;
     root.until_joined(&created_ahead).await;
+    root.send(&root.group(&[]).await, "never followed").await;
     let cursor = text(&root.get("/v1/poll?wait_ms=0").await["cursor"]);
 
     mesh.restart_with_clock("+0");
@@ -171,8 +172,8 @@ async fn a_message_with_a_future_date_affects_nothing_after_the_correction() {
     assert!(ack["ts_ms"].as_u64().unwrap() <= unix_ms());
     let around = format!("/v1/conversations/{group}/messages?limit=1&at_ms={}", ack["ts_ms"]);
     assert_eq!(root.get(&around).await["messages"][0]["body"], "sought");
-    root.send(&other, "newest").await;
     eventually("the inbox order", || async {
+        root.send(&other, "newest").await;
         let inbox = root.get("/v1/inbox?limit=1").await;
         (inbox["conversations"][0]["conversation_id"] == *other).then_some(())
     })

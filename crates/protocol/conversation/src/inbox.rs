@@ -104,7 +104,11 @@ impl Join {
     pub fn is_new_activity(&self, reported: &Activity) -> bool {
         self.joined
             && match self.last {
-                Some(last) if reported.seq == last.seq => reported.until_ms < last.until_ms,
+                Some(last) if reported.seq == last.seq => {
+                    let is_redated = dates::is_future(last.ts_ms, reported.ts_ms);
+                    reported.until_ms < last.until_ms
+                        || (is_redated && reported.until_ms == last.until_ms)
+                }
                 Some(last) => reported.seq > last.seq,
                 // A note about a message from before the join may belong to an earlier membership.
                 None => reported.seq + 1 >= self.joined_seq,

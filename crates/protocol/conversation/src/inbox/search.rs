@@ -16,7 +16,7 @@ use wire::change::Activity;
 use wire::command::{InboxCursor, InboxItem, InboxPreview};
 
 use super::{Inbox, Join, SortKey};
-use crate::activity;
+use crate::{activity, dates};
 
 /// Maximum number of heads requested per round. The first round requests one page, and each further
 /// round doubles the number.
@@ -216,13 +216,23 @@ impl Search {
     pub fn record_head(
         &mut self,
         id: ConversationId,
-        last: Option<LastMessage>,
-        snapshot_ms: u64,
+        mut last: Option<LastMessage>,
+        mut snapshot_ms: u64,
         now_ms: u64,
     ) {
         let inbox = self.inbox.clone();
         let Some(join) = inbox.get(&id) else { return };
         self.record_note(id, join, last.unwrap_or_default(), now_ms);
+        // A message with a future date is placed by the note of the search that first found it.
+        if let (Some(last), Some(noted)) = (&mut last, join.last)
+            && last.seq == noted.seq
+            && dates::is_future(last.ts_ms, now_ms)
+        {
+            last.ts_ms = noted.ts_ms;
+            if noted.ts_ms <= self.as_of_ms() {
+                snapshot_ms = noted.ts_ms;
+            }
+        }
         let reported = join.last.map(|last| inbox.key(id, last.ts_ms.max(join.since_ms())));
         let noted_key = reported.filter(|reported| self.entries.remove(reported).is_some());
         let key = inbox.key(id, snapshot_ms.max(join.since_ms()));
@@ -233,12 +243,18 @@ impl Search {
     }
 
     /// Records a note that saves the next search this read, if no further message can be sent
-    /// without causing a note.
+    /// without causing a note, or one that dates a message from the future.
     fn record_note(&mut self, id: ConversationId, join: &Join, last: LastMessage, now_ms: u64) {
         let LastMessage { seq, ts_ms } = last;
-        let is_settled = activity::no_note_until(&id, seq, ts_ms).saturating_add(LAG_MS) <= now_ms;
-        let reported = Activity { conversation: id, seq, ts_ms, until_ms: ts_ms };
-        if is_settled && join.is_new_activity(&reported) {
+        let until_ms = activity::no_note_until(&id, seq, ts_ms);
+        let reported = if dates::is_future(ts_ms, now_ms) {
+            Activity { conversation: id, seq, ts_ms: now_ms, until_ms }
+        } else if until_ms.saturating_add(LAG_MS) <= now_ms {
+            Activity { conversation: id, seq, ts_ms, until_ms: ts_ms }
+        } else {
+            return;
+        };
+        if join.is_new_activity(&reported) {
             self.new_notes.push(reported);
         }
     }
