@@ -293,3 +293,24 @@ async fn suspensions_and_uploads_from_the_future_count_from_the_correction() {
     eventually("the end of the suspension", || async { (bob(&mesh).await == "ok").then_some(()) })
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn a_future_date_that_passes_within_the_period_does_not_postpone_retention() {
+    let mut mesh = start(0, 1);
+    let root = admin(&mesh);
+    let (group, brief) = (root.group(&[]).await, root.group(&[]).await);
+    root.send(&group, "before").await;
+    let policy = json!({"keep_s": 20 * 3_600, "conversations": {&brief: 1}});
+    root.request_ok("PUT", "/v1/retention", policy).await;
+    let mut sent = Vec::new();
+    for offset in ["+17h", "+0", "+11h", "+17h"] {
+        mesh.restart_with_clock(offset);
+        let root = admin(&mesh);
+        sent.push(root.send(&group, offset).await);
+        // This shows that the sweeps run.
+        until_expired(&root, &brief, root.send(&brief, "brief").await).await;
+    }
+    mesh.restart_with_clock("+22h");
+    until_expired(&admin(&mesh), &group, sent[1]).await;
+}

@@ -51,6 +51,13 @@ impl Jump {
     }
 }
 
+/// The correction of a clock that had jumped far ahead.
+pub(crate) struct Correction {
+    pub(crate) at_ms: u64,
+    /// The dates that the wrong clock showed. The right one repeats them later.
+    pub(crate) dates: Range<u64>,
+}
+
 /// A reading of this machine's clock, together with the earlier jumps.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
@@ -168,6 +175,19 @@ impl Clock {
     #[must_use]
     pub fn jumps(&self) -> &[Jump] {
         &self.jumps
+    }
+
+    /// Returns the corrections, except those that a later jump has taken back.
+    pub(crate) fn corrections(&self) -> impl Iterator<Item = Correction> {
+        self.jumps.windows(2).enumerate().filter_map(|(index, pair)| {
+            let (ahead, back) = (pair[0], pair[1]);
+            let is_undone = ahead.from_ms <= back.to_ms + STEP_MS
+                && back.to_ms + BELIEVED_MS < ahead.to_ms.min(back.from_ms);
+            let skips_to_it = |it: &Jump| (it.from_ms..it.to_ms + STEP_MS).contains(&ahead.to_ms);
+            let is_redone = self.jumps[index + 2..].iter().any(skips_to_it);
+            let dates = ahead.to_ms.saturating_sub(STEP_MS)..back.from_ms + 2 * STEP_MS;
+            (is_undone && !is_redone).then_some(Correction { at_ms: back.to_ms, dates })
+        })
     }
 
     fn set_back(&mut self, Jump { from_ms, to_ms }: Jump) {

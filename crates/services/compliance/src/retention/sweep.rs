@@ -204,10 +204,12 @@ impl Sweep<'_> {
             let batch = self.collect(id, from, floor).await?;
             self.expire(id, &batch, floor).await?;
             if !batch.is_full {
-                return Ok(());
+                break;
             }
             from = batch.end_seq;
         }
+        let Some(keep_s) = self.policy.period_of(id) else { return Ok(()) };
+        Box::pin(Bound::record(self.shared, &self.tenant, &self.clock, id, keep_s)).await
     }
 
     /// Returns the floor in the log. It is below the stored one if an expiry was interrupted or
@@ -233,12 +235,11 @@ impl Sweep<'_> {
                     break;
                 };
                 let mut sent_ms = change.ts_ms;
-                if self.needs_bound(&change) {
-                    if next_seq >= bound.end_seq {
-                        let Self { shared, tenant, clock, .. } = self;
-                        bound = Box::pin(Bound::find(shared, tenant, clock, id, next_seq)).await?;
-                    }
-                    sent_ms = bound.sent_ms;
+                if next_seq >= bound.end_seq && !self.covers(next_seq, &change, sent_ms) {
+                    bound = Box::pin(self.bound_of(next_seq, &change)).await?;
+                }
+                if next_seq < bound.end_seq {
+                    sent_ms = sent_ms.min(bound.sent_ms);
                 }
                 if next_seq >= floor && !self.covers(next_seq, &change, sent_ms) {
                     return Ok(batch);
@@ -293,6 +294,16 @@ impl Sweep<'_> {
             ver += entries.len() as u64;
         }
         Ok(Some(next_seq))
+    }
+
+    /// Returns a bound that includes this message, if its date is doubtful.
+    async fn bound_of(&self, seq: u64, sent: &Recorded) -> Result<Bound, Refusal> {
+        let Self { shared, tenant, clock, .. } = self;
+        let recorded = Bound::recorded(shared, tenant, clock, sent).await?.unwrap_or_default();
+        if seq < recorded.end_seq || !self.needs_bound(sent) {
+            return Ok(recorded);
+        }
+        Bound::find(shared, tenant, clock, sent.conversation, seq).await
     }
 
     /// Returns whether a message has a future date that may keep it too long. A clock that is behind
