@@ -51,6 +51,8 @@ async fn a_wrong_clock_destroys_nothing_across_restarts() {
     let policy = json!({"keep_s": DAY_S, "conversations": {&brief: 1}});
     root.request_ok("PUT", "/v1/retention", policy).await;
     let mut requests = vec![erasure::request(&root, json!({"user_id": "bob"})).await];
+    let takeout = root.start_job("takeout", json!({})).await;
+    root.until_job(&takeout, "ready").await;
     let (first, mut groups) = (back_up(&mesh, url), vec![kept]);
 
     for offset in ["+365d", "+365d", "+0", "+365d", "+0", "-365d", "+0"] {
@@ -72,6 +74,8 @@ async fn a_wrong_clock_destroys_nothing_across_restarts() {
             assert_eq!(erasure::show(&root, request).await["state"], "pending", "{offset}");
         }
     }
+    let url = admin(&mesh).get(&takeout).await["url"].take();
+    assert_eq!(media::fetch("GET", &url, &[], b"").await.status(), 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

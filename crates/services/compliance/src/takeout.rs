@@ -18,15 +18,16 @@ mod zip;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::dates::BELIEVED_MS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use service::Table;
 use service::pools::{FairSemaphore, Pacer, queue};
-use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::{ConversationId, ConversationKind, RegionId, Subject, TenantId, UserId};
 
 use crate::archive::{self, found};
+use crate::clock::Clock;
 use crate::jobs::{Job, Outcome};
 use crate::{Shared, erasure_queue, history, holds};
 pub(crate) use api::call;
@@ -108,15 +109,25 @@ pub(crate) struct Output {
     secret: String,
 }
 
+impl Output {
+    /// Returns the time for which the archive is kept at least.
+    fn remaining(&self, clock: &Clock) -> Duration {
+        let built_ms = self.kept_until_ms.saturating_sub(KEEP_MS);
+        // One that was dated by a fast clock would otherwise be kept that much longer.
+        if clock.is_future(built_ms.saturating_sub(BELIEVED_MS)) && !clock.is_behind() {
+            return Duration::ZERO;
+        }
+        let remaining = Duration::from_millis(KEEP_MS).saturating_sub(clock.age(built_ms));
+        // After a jump, the age rises twice as fast.
+        if self.kept_until_ms <= clock.now_ms() { remaining / 2 } else { remaining }
+    }
+}
+
 impl Takeout {
-    fn has_ended(&self, now_ms: u64) -> bool {
+    fn has_ended(&self, clock: &Clock) -> bool {
         match &self.phase {
             Phase::Running(_) => false,
-            // One that was dated by a fast clock would otherwise be kept that much longer.
-            Phase::Ready(Output { kept_until_ms, .. }) => {
-                *kept_until_ms <= now_ms
-                    || conversation::dates::is_future(*kept_until_ms, now_ms + KEEP_MS)
-            }
+            Phase::Ready(output) => output.remaining(clock).is_zero(),
             Phase::Removed => true,
         }
     }
@@ -124,7 +135,7 @@ impl Takeout {
     /// Returns whether the takeout may exist. An erasure or a release ends it at once, even if the
     /// job of that erasure or release has missed it or has not reached it yet.
     async fn is_valid(&self, shared: &Shared, tenant: &TenantId) -> Result<bool, Refusal> {
-        if self.has_ended(unix_ms()) {
+        if self.has_ended(&Clock::of_tenant(shared, tenant).await?) {
             return Ok(false);
         }
         Ok(match &self.of {

@@ -176,6 +176,9 @@ async fn show(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
     }
     let running = TakeoutPayload { takeout_id: id.to_owned(), ..TakeoutPayload::default() };
     let Phase::Ready(output) = takeout.phase else { return Ok(Reply::json(200, &running)) };
+    if output.kept_until_ms <= unix_ms() {
+        return Err(not_found());
+    }
     let expires_at_ms = output.kept_until_ms.min(unix_ms() + URL_TTL_MS);
     let cutoffs = revocations::find(&shared.context, &actor.tenant, &caller).await?;
     let issued = call.issued()?;

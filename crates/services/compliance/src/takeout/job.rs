@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use service::audit;
-use tasks::clock::unix_ms;
 use wire::TenantId;
 use wire::command::Refusal;
 
 use super::build::Build;
 use super::{Phase, TABLE, Takeout, all, find, latest_key, prefix, remove, table};
 use crate::Shared;
+use crate::clock::Clock;
 use crate::jobs::Outcome;
 use crate::steps::{Steps, call_everywhere};
 
@@ -32,7 +32,8 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
         Step::Delete => Box::pin(delete_ended(shared, tenant)),
     });
     loop {
-        let (due, next_expiry) = plan(all(&shared, &tenant).await?, unix_ms());
+        let takeouts = all(&shared, &tenant).await?;
+        let (due, next_expiry) = plan(takeouts, &Clock::of_tenant(&shared, &tenant).await?);
         if due.is_empty() {
             return Ok(next_expiry);
         }
@@ -41,15 +42,15 @@ pub(super) async fn run(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
 }
 
 /// Returns the steps that are due, and the time until the next takeout expires.
-fn plan(mut takeouts: Vec<(String, Takeout)>, now_ms: u64) -> (Vec<Step>, Option<Duration>) {
+fn plan(mut takeouts: Vec<(String, Takeout)>, clock: &Clock) -> (Vec<Step>, Option<Duration>) {
     takeouts.sort_by_key(|(_, takeout)| takeout.requested_ms);
     let running = takeouts.iter().filter(|(_, it)| matches!(it.phase, Phase::Running(_)));
     let mut due: Vec<_> = running.take(BUILDS_MAX).map(|(id, _)| Step::Build(id.clone())).collect();
     due.extend(takeouts.iter().any(|(_, it)| it.unaudited.is_some()).then_some(Step::Audit));
-    due.extend(takeouts.iter().any(|(_, it)| it.has_ended(now_ms)).then_some(Step::Delete));
+    due.extend(takeouts.iter().any(|(_, it)| it.has_ended(clock)).then_some(Step::Delete));
     let remaining = takeouts.iter().filter_map(|(_, takeout)| {
         let Phase::Ready(output) = &takeout.phase else { return None };
-        Some(Duration::from_millis(output.kept_until_ms.saturating_sub(now_ms)))
+        Some(output.remaining(clock))
     });
     (due, remaining.min())
 }
@@ -102,7 +103,8 @@ async fn build(shared: &Arc<Shared>, tenant: &TenantId, id: &str) -> Result<(), 
 /// An entry is kept until every region has deleted its objects, including one that is away.
 async fn delete_ended(shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
     let (table, mut ended) = (table(shared, tenant), all(shared, tenant).await?);
-    ended.retain(|(_, takeout)| takeout.has_ended(unix_ms()));
+    let clock = Clock::of_tenant(shared, tenant).await?;
+    ended.retain(|(_, takeout)| takeout.has_ended(&clock));
     let mut result = Ok(());
     for chunk in ended.chunks(IDS_PER_CALL) {
         let ids = chunk.iter().map(|(id, _)| id.clone()).collect();
@@ -142,7 +144,7 @@ mod tests {
             unaudited: None,
             phase: Phase::Ready(output),
         };
-        let plan_at = |now_ms| plan(vec![("tko_1".into(), takeout.clone())], now_ms);
+        let plan_at = |now_ms| plan(vec![("tko_1".into(), takeout.clone())], &Clock::at(now_ms));
         assert_eq!(plan_at(KEEP_MS - 5), (vec![], Some(Duration::from_millis(5))));
         assert_eq!(plan_at(KEEP_MS).0, [Step::Delete]);
     }
