@@ -318,3 +318,17 @@ async fn a_future_date_that_passes_within_the_period_does_not_postpone_retention
     mesh.restart_with_clock("+22h");
     until_expired(&admin(&mesh), &group, sent[1]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn a_search_rebuild_from_the_future_blocks_no_later_one() {
+    let mut mesh = Mesh::for_load("one-region");
+    for offset in ["+365d", "+0"] {
+        mesh.restart_with_clock(offset);
+        let root = admin(&mesh);
+        let generation = async || root.get("/v1/search/status").await["generation"].take();
+        let before = generation().await;
+        root.request_ok("POST", "/v1/search/rebuild", Value::Null).await;
+        eventually("a new index", || async { (generation().await != before).then_some(()) }).await;
+    }
+}

@@ -125,7 +125,8 @@ impl Api {
             (self.context.table(&call.head.tenant, service::SEARCH_REBUILD_TABLE), unix_ms());
         let request = |last_ms: Option<u64>| {
             // An identical timestamp is this same write, whose response was lost.
-            let earlier_ms = last_ms.filter(|last_ms| *last_ms != now_ms);
+            let earlier_ms =
+                last_ms.filter(|ms| *ms != now_ms && !conversation::dates::is_future(*ms, now_ms));
             let retry_after_ms =
                 earlier_ms.and_then(|ms| (ms + REBUILD_INTERVAL_MS).checked_sub(now_ms));
             if retry_after_ms.is_none() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conversation::dates;
 use serde::{Deserialize, Serialize};
 use topology::MeshId;
 use wire::version::FORMAT;
@@ -17,11 +18,11 @@ pub(crate) struct Checkpoint {
     mesh_id: MeshId,
     /// Cursors by shard name.
     cursors: BTreeMap<String, Position>,
-    /// The time at which this index was started, never less than its generation. The index
+    /// The time at which this index was started, or 0 if a wrong clock showed it. The index
     /// satisfies all earlier rebuild requests.
     pub(crate) begun_ms: u64,
     fingerprint: String,
-    /// The generation that must replace this index, which is the time of the rebuild request.
+    /// The lowest generation that may replace this index, which is the time of the rebuild request.
     pub(crate) successor: Option<u64>,
     /// The time at which replaced documents must be purged from the index files.
     pub(crate) purge_at_ms: Option<u64>,
@@ -34,7 +35,7 @@ impl Checkpoint {
         Self {
             format: FORMAT,
             mesh_id,
-            begun_ms: now_ms.max(generation),
+            begun_ms: dates::after(generation, now_ms),
             fingerprint,
             ..Self::default()
         }
@@ -94,6 +95,13 @@ impl Checkpoint {
             self.request_rebuild(self.begun_ms + 1);
         }
         matches
+    }
+
+    /// Forgets a start in the future, which would satisfy every request and purge until then.
+    pub(crate) fn check_start(&mut self, now_ms: u64) {
+        if dates::is_future(self.begun_ms, now_ms) {
+            self.begun_ms = 0;
+        }
     }
 
     pub(crate) fn request_rebuild(&mut self, requested_ms: u64) {

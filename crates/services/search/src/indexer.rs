@@ -57,6 +57,7 @@ pub(crate) async fn open(
         }
         None => Checkpoint::new(feed.context.mesh_id, generation, fingerprint.clone(), unix_ms()),
     };
+    checkpoint.check_start(unix_ms());
     let has_outdated_terms = !checkpoint.check_fingerprint(&fingerprint);
     let followed = feed.shards.iter().filter_map(|&it| Some((it, checkpoint.cursor(it)?.slot)));
     let (followed, successor) = (followed.collect(), checkpoint.successor);
@@ -184,8 +185,10 @@ impl Indexer {
 
     fn add_to_batch(&mut self, step: Step) {
         let now_ms = unix_ms();
+        self.checkpoint.check_start(now_ms);
         self.checkpoint.advance(step.shard, step.cursor, step.ts_ms);
-        if step.requests_rebuild {
+        // A request from the future precedes the correction of the clock, and every new index reads it.
+        if step.requests_rebuild && !conversation::dates::is_future(step.ts_ms, now_ms) {
             self.checkpoint.request_rebuild(step.ts_ms);
         }
         if !self.is_local && step.replaces == Some(self.index.generation) {

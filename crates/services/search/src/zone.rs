@@ -81,7 +81,9 @@ impl Zone {
                     index.wait_for(|progress| progress.successor.is_some()).await;
                 }
                 let generation = unfinished.take().or(index.progress.borrow().successor);
-                self.build(generation.ok_or_else(|| unavailable("the indexer has stopped"))?).await
+                let generation =
+                    generation.ok_or_else(|| unavailable("the indexer has stopped"))?;
+                self.build(generation.max(index.generation + 1)).await
             };
             (index, indexing) = tokio::select! {
                 error = indexing => return Err(error),
