@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Claims, TokenKind};
+use conversation::dates;
 use lru::LruCache;
 use parking_lot::{Mutex, RwLock};
 use tasks::clock::unix_ms;
@@ -73,8 +74,10 @@ impl Revocations {
     /// Fixes the stand-in of a user who needs one and has none. The caller stores the result, so that
     /// other edges and restarts do not choose a later one.
     pub(super) fn choose_stand_in(&self, tenant: &TenantId, user: &UserId) -> Option<StandIn> {
-        let known = self.known(tenant, user).filter(|it| it.cutoffs.stand_in_ms().is_none())?;
-        let ts_ms = known.stand_in_ms(user, unix_ms())?;
+        let now_ms = unix_ms();
+        let known =
+            self.known(tenant, user).filter(|it| it.cutoffs.stand_in_ms(now_ms).is_none())?;
+        let ts_ms = known.stand_in_ms(user, now_ms)?;
         let mut correction = TokenRevocation::new(known.cutoffs.subject.clone(), None, 0);
         let stand_in = StandIn { generation: known.cutoffs.generation(), ts_ms };
         correction.stand_in = Some(stand_in);
@@ -205,7 +208,9 @@ impl Known {
             return None;
         }
         let age_ms = u64::try_from(self.learned_at.elapsed().as_millis()).unwrap_or(u64::MAX);
-        Some(self.cutoffs.stand_in_ms().unwrap_or(now_ms.saturating_sub(age_ms)))
+        let learned_ms = now_ms.saturating_sub(age_ms).max(self.cutoffs.stand_in_ms_min(now_ms));
+        let stored_ms = self.cutoffs.stand_in_ms(now_ms);
+        Some(stored_ms.filter(|ms| !dates::is_future(*ms, now_ms)).unwrap_or(learned_ms))
     }
 }
 

@@ -117,10 +117,28 @@ async fn a_sign_out_while_the_clock_was_ahead_spares_a_providers_later_tokens() 
     let bob = User::with_roles(&mesh, "demo", "bob", &[]);
     assert_eq!(bob.code("GET", &link, Value::Null).await, "ok");
     mesh.restart_with_clock("+0");
+    later.delete("/v1/devices/phone").await;
     assert_eq!((status(&later).await, status(&early).await), (200, 401));
     sign_out(&later, "me").await;
     for region in mesh.regions() {
         assert_eq!(status(&later.in_region(&mesh, &region)).await, 401);
     }
     assert_eq!((status(&token(&mesh)).await, &*bob.join(&link).await), (200, "not_found"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn a_sign_out_while_the_clock_is_behind_ends_a_providers_earlier_tokens() {
+    let mut mesh = mesh_with_accounts(0);
+    let token = |mesh: &Mesh| User::with_roles(mesh, "demo", "ann", &[]);
+    for offset in ["-1h", "-365d"] {
+        let early = token(&mesh);
+        assert_eq!(status(&early).await, 200);
+        mesh.restart_with_clock(offset);
+        let behind = token(&mesh);
+        sign_out(&behind, "me").await;
+        assert_eq!((status(&token(&mesh)).await, status(&behind).await), (200, 401), "{offset}");
+        mesh.restart_with_clock("+0");
+        assert_eq!((status(&token(&mesh)).await, status(&early).await), (200, 401), "{offset}");
+    }
 }

@@ -34,6 +34,8 @@ pub const FIRST_GENERATION: u64 = 1;
 
 /// A cutoff time that is further ahead than this came from a wrong clock.
 const CUTOFF_LEAD_MS_MAX: u64 = 61_000;
+/// Maximum number of [`StandIn`]s per user. A later one takes the place of the oldest.
+const STAND_INS_MAX: usize = 16;
 
 /// Maximum number of [`Postdated`] tokens per user, which exceeds the accepted skew in seconds.
 const POSTDATED_MAX: usize = 64;
@@ -146,7 +148,7 @@ impl Logins {
 /// because the clock that finds them ahead may be the wrong one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StandIn {
-    /// It applies until the user's generation changes.
+    /// It applies to the revocations with lower numbers.
     pub generation: u64,
     /// A time after all earlier revocations, in Unix milliseconds.
     pub ts_ms: u64,
@@ -175,6 +177,9 @@ pub struct TokenRevocation {
     /// Corrects the cutoffs of a clock that was ahead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stand_in: Option<StandIn>,
+    /// A later time that the clock had reached before it was set back, or 0.
+    #[serde(default)]
+    pub reached_ms: u64,
 }
 
 /// Narrows the revocation of a built-in account's tokens. None of these wipes a device.
@@ -214,6 +219,7 @@ impl TokenRevocation {
             is_remote_removal: false,
             postdated: Vec::new(),
             stand_in: None,
+            reached_ms: 0,
         }
     }
 
@@ -298,8 +304,12 @@ pub struct Cutoffs {
     /// See [`TokenRevocation::postdated`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub postdated: Postdated,
+    /// The times of the latest [`StandIn`]s, by generation.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    stand_ins: BTreeMap<u64, u64>,
+    /// The number of the last revocation that has a [`TokenRevocation::reached_ms`], and that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    stand_in: Option<StandIn>,
+    reached: Option<(u64, u64)>,
 }
 
 impl From<TokenRevocation> for Cutoffs {
@@ -313,6 +323,7 @@ impl From<TokenRevocation> for Cutoffs {
             is_remote_removal,
             postdated,
             stand_in,
+            reached_ms,
         } = revocation;
         let empty = Self {
             subject,
@@ -324,7 +335,8 @@ impl From<TokenRevocation> for Cutoffs {
             logouts: BTreeSet::new(),
             roles: None,
             postdated: postdated.into_iter().collect(),
-            stand_in,
+            stand_ins: stand_in.into_iter().map(|it| (it.generation, it.ts_ms)).collect(),
+            reached: (reached_ms > 0).then_some((number, reached_ms)),
         };
         let marks = |mark| Marks::new(device.as_deref(), is_remote_removal, mark);
         match scope {
@@ -356,7 +368,14 @@ impl Cutoffs {
         self.numbers.merge(&other.numbers);
         self.deactivation = self.deactivation.max(other.deactivation);
         self.logins = self.logins.merged(&other.logins);
-        self.stand_in = self.stand_in.max(other.stand_in);
+        for (generation, other_ms) in &other.stand_ins {
+            let ts_ms = self.stand_ins.entry(*generation).or_default();
+            *ts_ms = (*ts_ms).max(*other_ms);
+        }
+        while self.stand_ins.len() > STAND_INS_MAX {
+            self.stand_ins.pop_first();
+        }
+        self.reached = self.reached.max(other.reached);
         self.logouts.extend(&other.logouts);
         self.roles = self.roles.max(other.roles.clone());
         for (iat_ms, date_ms) in &other.postdated {
@@ -379,15 +398,28 @@ impl Cutoffs {
 
     /// Returns the time of the [`StandIn`] that applies.
     #[must_use]
-    pub fn stand_in_ms(&self) -> Option<u64> {
-        self.stand_in.filter(|it| it.generation == self.generation()).map(|it| it.ts_ms)
+    pub fn stand_in_ms(&self, now_ms: u64) -> Option<u64> {
+        let ts_ms = self.stand_ins.get(&self.generation());
+        ts_ms.copied().filter(|ms| *ms >= self.stand_in_ms_min(now_ms))
     }
 
-    /// Returns a copy in which `stand_in_ms` replaces the cutoff times that lie in the future.
+    /// Returns the earliest valid [`StandIn`]. Once a clock that was set back shows its former time again,
+    /// one that it chose meanwhile may be too early.
+    #[must_use]
+    pub fn stand_in_ms_min(&self, now_ms: u64) -> u64 {
+        self.reached.map(|(_, ms)| ms).filter(|ms| *ms <= now_ms).unwrap_or(0)
+    }
+
+    /// Returns a copy in which each cutoff time that lies in the future is replaced by the first
+    /// [`StandIn`] after its revocation, or else by `stand_in_ms`.
     #[must_use]
     pub fn redated(&self, now_ms: u64, stand_in_ms: u64) -> Self {
         let mut copy = self.clone();
-        copy.times.replace_above(now_ms + CUTOFF_LEAD_MS_MAX, stand_in_ms);
+        let valid = self.stand_in_ms_min(now_ms)..=stand_in_ms;
+        copy.times.replace_above(now_ms + CUTOFF_LEAD_MS_MAX, &self.numbers, |number| {
+            let mut later = self.stand_ins.range(number + 1..).map(|(_, ms)| *ms);
+            later.find(|ms| valid.contains(ms)).unwrap_or(stand_in_ms)
+        });
         copy
     }
 

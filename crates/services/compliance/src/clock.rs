@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::dates::BELIEVED_MS;
+use conversation::dates::{BELIEVED_MS, is_future};
 use serde::{Deserialize, Serialize};
 use store::{Mark, Store, StoreError};
 use tasks::clock::unix_ms;
@@ -41,7 +41,7 @@ pub struct Jump {
 
 impl Jump {
     fn between(from_ms: u64, to_ms: u64) -> Option<Self> {
-        let is_jump = to_ms > from_ms + BELIEVED_MS || to_ms + STEP_MS < from_ms;
+        let is_jump = to_ms > from_ms + BELIEVED_MS || is_future(from_ms, to_ms);
         is_jump.then_some(Self { from_ms, to_ms })
     }
 
@@ -118,7 +118,7 @@ impl Clock {
             count += 1;
             writes.extend(Jump::names(count).into_iter().zip([last_ms, now_ms]));
         }
-        if last.is_none() || now_ms.abs_diff(last_ms) > STEP_MS {
+        if last.is_none() || !writes.is_empty() || now_ms.abs_diff(last_ms) > STEP_MS {
             writes.push((LAST_TIME.to_owned(), now_ms));
         }
         for (name, ms) in writes {
@@ -163,7 +163,7 @@ impl Clock {
 
     #[must_use]
     pub fn is_future(&self, ts_ms: u64) -> bool {
-        conversation::dates::is_future(ts_ms, self.now_ms)
+        is_future(ts_ms, self.now_ms)
     }
 
     /// Returns whether this clock is more likely to be wrong than the dates that are in its future.
@@ -175,6 +175,13 @@ impl Clock {
     #[must_use]
     pub fn jumps(&self) -> &[Jump] {
         &self.jumps
+    }
+
+    /// If the clock was recently set back, returns the range that contains the time that it had reached.
+    pub(crate) fn shown_before(&self) -> Option<Range<u64>> {
+        let &Jump { from_ms, to_ms } = self.jumps.last()?;
+        let is_recent = self.is_future(from_ms) && self.now_ms < to_ms + BEHIND_MS_MAX;
+        is_recent.then_some(from_ms..from_ms + 2 * STEP_MS)
     }
 
     /// Returns the corrections, except those that a later jump has taken back.

@@ -271,13 +271,9 @@ impl Operator {
             (guest.status("GET", "/v1/inbox", Value::Null).await == 200).then_some(guest)
         })
         .await;
-        // A provider's token has only its `iat`, so a revocation by a slow clock must be repeated.
-        if error_h >= 0 {
-            until_revoked(&provider_token.in_region(&self.mesh, EU)).await;
-        }
+        until_revoked(&provider_token.in_region(&self.mesh, EU)).await;
         assert_eq!(guest.status("POST", SIGN_OUT, Value::Null).await, 204);
         until_revoked(&guest).await;
-        until_revoked(&provider_token.in_region(&self.mesh, EU)).await;
         self.assert_deletions_resume(&probe).await;
     }
 

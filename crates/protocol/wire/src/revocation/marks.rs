@@ -61,11 +61,20 @@ impl Marks {
         self.devices.values().copied().fold(self.sign_out.max(self.all_devices), u64::max)
     }
 
-    pub(super) fn replace_above(&mut self, limit: u64, stand_in: u64) {
-        let others = [&mut self.sign_out, &mut self.all_devices];
-        for mark in self.devices.values_mut().chain(&mut self.last_remote).chain(others) {
+    /// Replaces each mark above `limit` with a function of the number of its revocation.
+    pub(super) fn replace_above(
+        &mut self,
+        limit: u64,
+        numbers: &Self,
+        stand_in: impl Fn(u64) -> u64,
+    ) {
+        let devices = self.devices.iter_mut().map(|(key, mark)| (mark, numbers.removal(key)));
+        let remote = self.last_remote.as_mut().map(|mark| (mark, numbers.last_remote_removal()));
+        let others =
+            [(&mut self.sign_out, numbers.sign_out), (&mut self.all_devices, numbers.highest())];
+        for (mark, number) in devices.chain(remote).chain(others) {
             if *mark > limit {
-                *mark = stand_in;
+                *mark = stand_in(number);
             }
         }
     }

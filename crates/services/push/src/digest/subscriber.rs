@@ -56,7 +56,7 @@ impl Subscriber {
     pub(super) fn address(&self, cutoffs: Option<&Cutoffs>, now_ms: u64) -> Option<&str> {
         let claim = self.claim.as_ref()?;
         let issued = Issued::at(claim.issued_ms);
-        let redated = cutoffs.and_then(|it| Some(it.redated(now_ms, it.stand_in_ms()?)));
+        let redated = cutoffs.and_then(|it| Some(it.redated(now_ms, it.stand_in_ms(now_ms)?)));
         let is_revoked =
             redated.as_ref().or(cutoffs).is_some_and(|it| it.cause(None, issued).is_some());
         let is_expired = now_ms / DAY_MS > self.confirmed_day + ADDRESS_DAYS;

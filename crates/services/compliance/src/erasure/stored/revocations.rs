@@ -6,7 +6,7 @@ use boxed_async::boxed_async;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use service::decisions::{self, Decision};
-use service::{Call, Reply, audit, revocations};
+use service::{Call, Reply, ServiceContext, audit, revocations};
 use tasks::clock::unix_ms;
 use tokio::time::timeout;
 use wire::command::{Actor, Refusal};
@@ -17,6 +17,7 @@ use wire::revocation::{
 use wire::{Part, Subject, TenantId};
 
 use super::StoredLists;
+use crate::clock::Clock;
 
 /// After this time, a table is read from the store instead.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -66,12 +67,26 @@ impl StoredLists {
                 .await
                 .map(|()| revocation);
         }
+        // The clock may be behind, so the cutoff covers a provider's tokens from before it was set back.
+        if !user.is_account()
+            && !user.is_bot()
+            && let Some(shown) = Box::pin(self.clock(tenant)).await.and_then(|it| it.shown_before())
+        {
+            (revocation.reached_ms, revocation.before_ms) = (shown.start, before_ms.max(shown.end));
+        }
         let store = revocations::issue(context, tenant, revocation);
         let Some(admin) = admin else { return store.await };
         let admin = Actor { tenant: tenant.clone(), user: admin, device: None };
         let action = if user.is_bot() { "bot.revoke_tokens" } else { "user.sign_out" };
         let detail = json!({"user_id": user});
         audit::perform(context, &admin, action, detail, store).await
+    }
+
+    /// Returns `None` if the zone's record is unavailable, which must not prevent a revocation.
+    async fn clock(&self, tenant: &TenantId) -> Option<Clock> {
+        let ServiceContext { world, store, .. } = &self.0;
+        let zone = world.zone(world.tenancy(tenant)?.zone)?;
+        timeout(OWNER_TIMEOUT, Clock::read(&**store, zone)).await.ok()?.ok()
     }
 }
 
