@@ -7,12 +7,14 @@ use std::sync::Arc;
 use axum::Json as JsonResponse;
 use axum::extract::State;
 use bytes::Bytes;
+use conversation::dates;
 use conversation::rights::{self, Action};
 use http::StatusCode;
 use region_cache::{SoftState, Unavailable, UserKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shard_client::calls;
+use tasks::clock::unix_ms;
 use wire::client::http::DeviceView;
 use wire::command::Actor;
 use wire::limits::HTTP_BODY_BYTES;
@@ -78,7 +80,8 @@ async fn known_devices(shared: &Shared, actor: &Actor) -> Result<Vec<Device>, Re
     let cutoffs = shared.auth.revocations.of(&actor.tenant, &actor.user);
     for known in known {
         // This region may have been cut off when the device was removed.
-        if cutoffs.as_ref().is_some_and(|it| known.last_seen_ms < it.removed_ms(&known.device)) {
+        let removed_ms = cutoffs.as_ref().map_or(0, |it| it.removed_ms(&known.device));
+        if dates::may_precede(known.last_seen_ms, removed_ms, unix_ms()) {
             continue;
         }
         let (device_id, region) = (known.device.to_string(), shared.env.region_name.clone());

@@ -21,6 +21,14 @@ pub fn after(last_ms: u64, now_ms: u64) -> u64 {
     if is_future(last_ms, now_ms) { now_ms } else { now_ms.max(last_ms) }
 }
 
+/// Returns whether one event may precede another. A date in the future is from before the clock was set
+/// back, and so may precede a plausible one. 0 stands for an event that has not happened.
+#[must_use]
+pub fn may_precede(first_ms: u64, second_ms: u64, now_ms: u64) -> bool {
+    let is_misdated = is_future(first_ms, now_ms) && !is_future(second_ms, now_ms);
+    first_ms < second_ms || (second_ms > 0 && is_misdated)
+}
+
 /// Returns whether a period is running, for callers that cannot store when they [`found`] its start.
 /// One that starts further in the future than it is long does not run, so a wrong date at most doubles it.
 #[must_use]
@@ -44,5 +52,12 @@ mod tests {
         assert_eq!(after(10, 12), 12);
         assert_eq!(after(7 + CLOCK_SKEW_MS, 7), 7 + CLOCK_SKEW_MS);
         assert_eq!(after(8 + CLOCK_SKEW_MS, 7), 7);
+    }
+
+    #[test]
+    fn a_future_date_precedes_a_plausible_one() {
+        let ahead_ms = 2 * CLOCK_SKEW_MS;
+        let pairs = [(1, 2), (2, 1), (ahead_ms, 2), (2, ahead_ms), (ahead_ms, 0)];
+        assert_eq!(pairs.map(|it| may_precede(it.0, it.1, 9)), [true, false, true, true, false]);
     }
 }
