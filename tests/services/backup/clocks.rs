@@ -261,6 +261,7 @@ async fn links_and_edit_windows_from_the_future_do_not_outlive_their_period() {
     let url = root.metadata(&file).await.body["url"].take();
 
     mesh.restart_with_clock("+1h");
+    assert_eq!(admin(&mesh).get(&invites).await["invites"].as_array().unwrap().len(), 2);
     let bob = User::with_roles(&mesh, "demo", "bob", &[]);
     let message = format!("/v1/conversations/{group}/messages/{seq}");
     let edit = json!({"client_msg_id": "late", "body": "late"});

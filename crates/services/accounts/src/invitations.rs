@@ -91,7 +91,8 @@ impl Accounts<'_> {
         Admin::of(&call)?;
         let query = call.parameters()?;
         let Page { mut entries, next } = self.page::<Invitation>(INVITATIONS, query).await?;
-        entries.retain(|(_, invitation)| invitation.is_open());
+        // One with a future date opens later, so it is listed for its revocation.
+        entries.retain(|(_, it)| it.uses < it.max_uses && unix_ms() < it.expires_at_ms);
         let mut invitations = Vec::new();
         let mut checked = HashMap::new();
         for (invitation_id, invitation) in entries {

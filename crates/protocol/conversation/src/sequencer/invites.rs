@@ -61,12 +61,6 @@ fn is_used_up(invite: &Invite) -> bool {
 }
 
 fn is_valid(invite: &Invite, now_ms: u64) -> bool {
-    may_be_valid(invite, now_ms)
-        && dates::is_running(invite.created_ms, invite.expires_at_ms, now_ms)
-}
-
-/// Returns whether an invite is valid now or later.
-fn may_be_valid(invite: &Invite, now_ms: u64) -> bool {
     !invite.revoked && !is_used_up(invite) && now_ms < invite.expires_at_ms
 }
 
@@ -156,8 +150,7 @@ impl Conversation {
         changed: MembersChanged,
     ) -> Decision {
         let is_affected = |invite: &&Invite| {
-            may_be_valid(invite, context.now_ms)
-                && changed.removed.binary_search(&invite.by).is_ok()
+            is_valid(invite, context.now_ms) && changed.removed.binary_search(&invite.by).is_ok()
         };
         let invites: Vec<Invite> =
             self.invites.0.values().filter(is_affected).map(revoked).collect();
@@ -198,7 +191,7 @@ impl Conversation {
             let message = "this invite has reached its maximum number of uses";
             return Err(Refusal::new(ErrorCode::InviteUsedUp, message));
         }
-        if !is_valid(invite, now_ms) {
+        if !dates::is_running(invite.created_ms, invite.expires_at_ms, now_ms) {
             return Err(Refusal::new(ErrorCode::InviteExpired, "this invite has expired"));
         }
         Ok(invite)
