@@ -106,6 +106,26 @@ async fn deletions_resume_after_a_long_downtime() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: clocks"]
+async fn an_erasure_from_before_a_weekend_shows_when_it_will_take_effect() {
+    let mut mesh = start(3 * DAY_S, 1);
+    let root = admin(&mesh);
+    root.group(&["bob"]).await;
+    let request = erasure::request(&root, json!({"user_id": "bob"})).await;
+    let requested_ms = request["requested_ms"].as_u64().unwrap();
+    // It ages by 16 hours at once, and by the other 56 at twice the speed.
+    mesh.restart_with_clock("+64h");
+    let shown = erasure::show(&admin(&mesh), &request).await;
+    let after_h = (shown["effective_ms"].as_u64().unwrap() - requested_ms + 60_000) / 3_600_000;
+    assert_eq!((&shown["state"], after_h), (&json!("pending"), 92));
+    for offset in ["+78h", "+93h"] {
+        mesh.restart_with_clock(offset);
+        erasure::show(&admin(&mesh), &request).await;
+    }
+    erasure::until_state(&admin(&mesh), &request, "hidden").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
 async fn deletions_with_a_future_date_count_from_the_correction() {
     let world = load_world("one-region")
         .replace(
@@ -136,7 +156,8 @@ async fn deletions_with_a_future_date_count_from_the_correction() {
     .await;
     mesh.restart_with_clock("+13h");
     let root = admin(&mesh);
-    erasure::until_state(&root, &request, "hidden").await;
+    let hidden = erasure::until_state(&root, &request, "hidden").await;
+    assert!(hidden["effective_ms"].as_u64() <= hidden["hidden_ms"].as_u64(), "{hidden}");
     until_expired(&root, &busy, later).await;
     until_expired(&root, &quiet, last).await;
     assert!(ahead.exists());

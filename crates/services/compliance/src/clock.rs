@@ -146,6 +146,24 @@ impl Clock {
         Duration::from_millis(self.now_ms.saturating_sub(ts_ms).saturating_sub(doubted.sum()))
     }
 
+    /// Returns when data with this date will have an age, if skipped time delays that.
+    pub(crate) fn delayed_until_ms(&self, ts_ms: u64, age: Duration) -> Option<u64> {
+        let age_after = |elapsed_ms| {
+            let mut later = Self { now_ms: self.now_ms + elapsed_ms, ..self.clone() };
+            later.run(elapsed_ms);
+            later.age(ts_ms)
+        };
+        let missing = age.checked_sub(self.age(ts_ms))?;
+        // Data ages at least as fast as the clock, so a bisection finds the time.
+        let (mut early_ms, mut late_ms) = (0, u64::try_from(missing.as_millis()).ok()?);
+        while early_ms < late_ms {
+            let middle_ms = early_ms.midpoint(late_ms);
+            if age_after(middle_ms) < age { early_ms = middle_ms + 1 } else { late_ms = middle_ms }
+        }
+        let until_ms = self.now_ms + late_ms;
+        (Duration::from_millis(until_ms.saturating_sub(ts_ms)) > age).then_some(until_ms)
+    }
+
     /// Returns the time that it is at least, in Unix milliseconds.
     pub(crate) fn earliest_ms(&self) -> u64 {
         self.now_ms.saturating_sub(self.doubted.iter().map(|it| it.end - it.start).sum())

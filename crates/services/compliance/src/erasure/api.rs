@@ -19,6 +19,7 @@ use super::ledger::{self, Milestone};
 use super::records::{Listed, Record, Records, Step};
 use super::scheduled::Scheduled;
 use super::{READS_MAX, gate, job, operator};
+use crate::clock::Clock;
 use crate::erasure_queue::{Counts, ErasureId, Job, Queue, Request, not_found};
 use crate::no_tenant;
 use crate::{Shared, unknown_users};
@@ -326,9 +327,20 @@ impl Api<'_> {
         // An erasure leaves the schedule only after its outcome is recorded, so read in this order.
         let scheduled = Scheduled::table(self.shared, self.tenant).get(id).await?;
         if let Some(record) = self.records().get(id).await? {
-            return self.view(id, record).await.map(Some);
+            let mut erasure = self.view(id, record).await?;
+            // The erasure has started, whatever date a clock that was ahead gave its request.
+            let started_ms = erasure.hidden_ms.unwrap_or_else(unix_ms);
+            if conversation::dates::is_future(erasure.effective_ms, started_ms) {
+                erasure.effective_ms = started_ms;
+            }
+            return Ok(Some(erasure));
         }
-        let effective_ms = scheduled.as_ref().map(|it| it.effective_ms(unix_ms()));
+        let effective_ms = match &scheduled {
+            Some(it) => {
+                Some(it.effective_ms_by(&Clock::of_tenant(self.shared, self.tenant).await?))
+            }
+            None => None,
+        };
         let (state, request) = match scheduled {
             Some(it) if it.is_cancelled() => (ErasureState::Cancelled, Some(it.request)),
             Some(it) => (ErasureState::Pending, Some(it.request)),

@@ -1,6 +1,7 @@
 //! The erasures that are in their grace period.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use conversation::dates;
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,7 @@ use wire::{ConversationId, Subject, TenantId, UserId};
 
 use crate::Shared;
 use crate::barrier::Blocked;
+use crate::clock::Clock;
 use crate::erasure_queue::{Buckets, ErasureId, Request};
 use crate::no_tenant;
 
@@ -57,6 +59,13 @@ impl Scheduled {
     pub(super) fn effective_ms(&self, now_ms: u64) -> u64 {
         let seen_ms = self.seen_ms.filter(|_| dates::is_future(self.start_ms(), now_ms));
         seen_ms.map_or(self.request.effective_ms(), |ms| ms + self.period_ms)
+    }
+
+    /// Returns the end of the grace period, which a downtime can postpone.
+    pub(super) fn effective_ms_by(&self, clock: &Clock) -> u64 {
+        let period = Duration::from_millis(self.period_ms);
+        let delayed_ms = clock.delayed_until_ms(self.start_ms(), period);
+        delayed_ms.unwrap_or_else(|| self.effective_ms(clock.now_ms()))
     }
 
     pub(super) fn table(shared: &Shared, tenant: &TenantId) -> Buckets<Self> {
