@@ -75,7 +75,9 @@ pub(crate) fn is_blank(c: char) -> bool {
 /// Returns the [trimmed](trim) entries of a list. Each line is an entry, unless it is blank.
 #[must_use]
 pub fn entries<S: AsRef<str>>(list: &[S]) -> Vec<&str> {
-    let lines = list.iter().flat_map(|entry| entry.as_ref().split(['\r', '\n']));
+    let lines = list
+        .iter()
+        .flat_map(|entry| entry.as_ref().split(['\r', '\n', '\u{85}', '\u{2028}', '\u{2029}']));
     lines.map(trim).filter(|line| !line.is_empty()).collect()
 }
 

@@ -168,6 +168,7 @@ mod tests {
         for word in ["scam* ", "scam*\r", "\u{feff}scam*\u{a0}", "scam*\u{200b}", "scam*\rfraud"] {
             assert!(occurs(word, "scammer"), "{word:?}");
         }
+        assert!(occurs("fraud*\u{2028}scam*", "scammer"));
         assert!(Words::new(&["scam".into(), "\r".into(), String::new()]).is_ok());
         assert!(Words::new(&[" ".into()]).is_err());
     }
