@@ -96,9 +96,13 @@ async fn restrict(
         // An erased user needs no restriction. This checks the caller's role without storing the id.
         UserCommand::Restrict { user: UserId::erased(), kind: None, until_ms: None }
     } else {
-        UserCommand::Restrict { user: target, kind, until_ms }
+        UserCommand::Restrict { user: target.clone(), kind, until_ms }
     };
     shared.admission.rates.acquire(&user.actor, RequestKind::Send)?;
-    shared.route.command(id, user.actor, command).await?;
+    let answer = shared.route.command(id, user.actor.clone(), command).await?;
+    // There was nothing to lift, perhaps because the id is wrong.
+    if kind.is_none() && matches!(answer, Answer::Noted) {
+        Box::pin(naming::check_exists(shared, &user.actor, &target)).await?;
+    }
     Ok(StatusCode::NO_CONTENT)
 }

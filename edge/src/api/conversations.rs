@@ -259,6 +259,7 @@ pub(crate) async fn change_members(
     let (add, remove) = (user_ids(&add)?, user_ids(&remove)?);
     charge_added_members(&shared, &user, &add)?;
     naming::check_members(&shared, &user.actor, &add).await?;
+    Box::pin(naming::check_removable(&shared, &user.actor, &remove)).await?;
     shared.admission.pace(&user.actor, Paced::Members, MEMBER_CHANGE_WEIGHT).await;
     user.reauthenticate(&shared).await?;
     shared.admission.rates.acquire_for_tenant(&user.actor)?;

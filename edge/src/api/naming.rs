@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conversation::consent;
-use conversation::naming::{Population, Verdict, is_plausible};
+use conversation::naming::{Population, Verdict, is_hook, is_plausible};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use tokio::time::{sleep, timeout};
 use wire::UserId;
@@ -50,8 +50,7 @@ pub(super) async fn check_exists(
     actor: &Actor,
     user: &UserId,
 ) -> Result<(), Refusal> {
-    // A hook has no stream.
-    if population(shared, actor) != Population::Accounts || user.is_hook() {
+    if population(shared, actor) != Population::Accounts || is_hook(user) {
         return Ok(());
     }
     let verdict = timeout(EXISTENCE_TIMEOUT, verdict(shared, actor, user, false)).await;
@@ -59,6 +58,21 @@ pub(super) async fn check_exists(
         Err(_) if is_plausible(user) => Ok(()),
         verdict => verdict?.check_exists(user),
     }
+}
+
+/// Checks that each id to remove from a group could be a member. An id that is no account can be one,
+/// if it was added while the tenant had an identity provider.
+pub(super) async fn check_removable(
+    shared: &Shared,
+    actor: &Actor,
+    users: &[UserId],
+) -> Result<(), Refusal> {
+    stream::iter(users.iter().map(Ok))
+        .try_for_each_concurrent(CONCURRENT_LOOKUPS, |user| async move {
+            let Err(refusal) = check_exists(shared, actor, user).await else { return Ok(()) };
+            if ask(shared, actor, user).await? == NamedUser::Absent { Err(refusal) } else { Ok(()) }
+        })
+        .await
 }
 
 /// Returns the users whom the claimer may message or add, apart from blocks. The stream that stores

@@ -274,6 +274,10 @@ async fn set_blocked(
     else {
         return Err(internal().into());
     };
+    // This id was never blocked, perhaps because it is wrong.
+    if since.is_none() {
+        Box::pin(naming::check_exists(shared, &actor, &user)).await?;
+    }
     let notify = async |record| {
         let answer = shared.route.command(record, actor.clone(), command(since)).await?;
         let Answer::Direct { conversation, .. } = answer else { return Ok(answer) };

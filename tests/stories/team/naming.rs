@@ -42,6 +42,10 @@ async fn an_id_that_is_not_an_account_is_not_found() {
             ("POST", format!("/v1/users/{id}/sign-out"), Value::Null),
             ("PUT", format!("/v1/groups/{group}/bans/{id}"), json!({"kind": "ban"})),
             ("PUT", format!("/v1/blocks/{id}"), Value::Null),
+            ("DELETE", format!("/v1/moderation/suspensions/{id}"), Value::Null),
+            ("DELETE", format!("/v1/groups/{group}/bans/{id}"), Value::Null),
+            ("DELETE", format!("/v1/blocks/{id}"), Value::Null),
+            ("POST", format!("/v1/groups/{group}/members"), json!({"remove": [id]})),
         ] {
             let response = ann.request(method, &path, body).await;
             assert_eq!(response.code(), "not_found", "{path} for {id}");
@@ -50,6 +54,14 @@ async fn an_id_that_is_not_an_account_is_not_found() {
         }
         assert_eq!(try_to_add(&ann, &group, id).await, ["not_found"; 3]);
     }
+    let spam = json!({"reason": "spam"});
+    assert_eq!(ann.code("PUT", "/v1/moderation/suspensions/hook:CI", spam).await, "not_found");
+    assert_eq!(ann.code("PUT", "/v1/blocks/hook:CI", Value::Null).await, "not_found");
+    // Undoing nothing succeeds for an account.
+    for path in ["moderation/suspensions", "blocks", &format!("groups/{group}/bans")] {
+        ann.delete(&format!("/v1/{path}/{bob}")).await;
+    }
+    ann.change_members(&group, json!({"remove": [bob]})).await;
     assert_eq!(ann.get("/v1/erasures").await["erasures"], json!([]));
     assert_eq!(ann.get("/v1/legal-holds").await["legal_holds"], json!([]));
 

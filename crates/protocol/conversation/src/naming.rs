@@ -75,3 +75,10 @@ impl Verdict {
 pub fn is_plausible(user: &UserId) -> bool {
     user.is_account() || user.is_bot()
 }
+
+/// Returns whether an id has the form of an incoming webhook's. A hook has no stream to ask.
+#[must_use]
+pub fn is_hook(user: &UserId) -> bool {
+    let digits = user.as_str().strip_prefix(UserId::HOOK_PREFIX).unwrap_or_default();
+    digits.len() >= 16 && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+}

@@ -32,10 +32,7 @@ pub(crate) async fn suspend(
 ) -> Result<Suspension, Refusal> {
     check_target(moderator, &user_id)?;
     check_reason(&reason)?;
-    // A hook has no stream.
-    if !user_id.is_hook() {
-        naming::check_exist(context, &moderator.tenant, std::slice::from_ref(&user_id)).await?;
-    }
+    check_exists(context, moderator, &user_id).await?;
     let (by, ts_ms) = (moderator.user.clone(), unix_ms());
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
@@ -49,7 +46,21 @@ pub(crate) async fn lift(
     user: &UserId,
 ) -> Result<(), Refusal> {
     check_target(moderator, user)?;
+    if Suspensions::new(context, &moderator.tenant).find(user).await?.suspension.is_none() {
+        check_exists(context, moderator, user).await?;
+    }
     sanctions::lift(context, moderator, user).await
+}
+
+async fn check_exists(
+    context: &ServiceContext,
+    moderator: &Actor,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    if conversation::naming::is_hook(user) {
+        return Ok(());
+    }
+    naming::check_exist(context, &moderator.tenant, std::slice::from_ref(user)).await
 }
 
 /// Rejects an action on `app:` or on the moderator's own account. Moderators could otherwise lift
