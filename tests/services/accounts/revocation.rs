@@ -142,3 +142,21 @@ async fn a_sign_out_while_the_clock_is_behind_ends_a_providers_earlier_tokens() 
         assert_eq!((status(&token(&mesh)).await, status(&early).await), (200, 401), "{offset}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn a_clock_that_is_ahead_ends_no_login_and_prolongs_none() {
+    let (mut mesh, here, laptop) = team().await;
+    let phone = here.log_in("root", "phone").await;
+    let refresh =
+        async |login: &Login| here.0.status("POST", "/v1/login/refresh", login.body()).await;
+    mesh.restart_with_clock("+365d");
+    let ahead = here.log_in("root", "tablet").await;
+    assert_eq!(refresh(&phone).await, 401);
+    mesh.restart_with_clock("+0");
+    assert_eq!([refresh(&laptop).await, refresh(&phone).await, refresh(&ahead).await], [200; 3]);
+    for offset in ["+31d", "+365d"] {
+        mesh.restart_with_clock(offset);
+        assert_eq!(refresh(&ahead).await, 401, "{offset}");
+    }
+}

@@ -9,7 +9,7 @@ use crate::credentials::digest;
 use crate::ledger_key::LedgerKey;
 use crate::login::Login;
 
-/// A further login replaces an ended one, or else the one that was used least recently.
+/// A further login replaces an ended or expired one, or else the one that was used least recently.
 const LOGINS_MAX: usize = 64;
 const RECENT_DEVICES_MAX: usize = 8;
 
@@ -122,24 +122,21 @@ impl Account {
         self.logins.iter().find(|login| login.id == id)
     }
 
-    pub(crate) fn has_device(&self, device: &DeviceId) -> bool {
-        self.logins.iter().any(|login| !login.has_ended && login.device == *device)
+    pub(crate) fn has_device(&self, device: &DeviceId, now_ms: u64) -> bool {
+        self.logins.iter().any(|login| login.is_live(now_ms) && login.device == *device)
     }
 
     pub(crate) fn knows_device(&self, device: &DeviceId) -> bool {
-        self.has_device(device) || self.recent_devices.contains(&digest(device.as_str()))
+        self.logins.iter().any(|login| !login.has_ended && login.device == *device)
+            || self.recent_devices.contains(&digest(device.as_str()))
     }
 
     pub(crate) fn add_login(&mut self, new: Login) {
         let now_ms = new.started_ms;
-        let expired = self.logins.iter().find(|it| !it.has_ended && it.has_expired(now_ms));
-        if let Some(id) = expired.map(|login| login.id.clone()) {
-            self.end_login(&id, now_ms);
-        }
         self.logins
             .retain(|it| !(it.has_ended && it.device == new.device && it.has_expired(now_ms)));
         // A device that signs in repeatedly must not displace the others.
-        let rank = |it: &&Login| (!it.has_ended, it.device != new.device, it.refreshed_ms);
+        let rank = |it: &&Login| (it.is_live(now_ms), it.device != new.device, it.refreshed_ms);
         let surplus =
             self.logins.iter().min_by_key(rank).filter(|_| self.logins.len() >= LOGINS_MAX);
         if let Some(id) = surplus.map(|login| login.id.clone()) {
@@ -232,7 +229,7 @@ mod tests {
         let logged_out = FollowUp::LoggedOut { ts_ms: 3, device: device("phone") };
         assert!(account.follow_ups == [logged_out]);
         let devices = ["phone", "pc", "other"].map(device);
-        assert_eq!(devices.each_ref().map(|it| account.has_device(it)), [false, true, false]);
+        assert_eq!(devices.each_ref().map(|it| account.has_device(it, 3)), [false, true, false]);
         assert_eq!(devices.each_ref().map(|it| account.knows_device(it)), [true, true, false]);
     }
 

@@ -54,7 +54,7 @@ impl Accounts<'_> {
                     revocation = Some(self.revoke(user, scope, None, *ts_ms).await?);
                     // An outage of the push service must not prevent logins. It also checks the
                     // revocation.
-                    if !account.has_device(device)
+                    if !account.has_device(device, unix_ms())
                         && let Err(error) = self.stop_push(user, device).await
                     {
                         tracing::warn!(tenant = %self.tenant, %error, "failed to delete a push registration");
@@ -105,7 +105,7 @@ impl Accounts<'_> {
         }
     }
 
-    async fn stop_push(&self, user: &UserId, device: &DeviceId) -> Result<(), Refusal> {
+    pub(crate) async fn stop_push(&self, user: &UserId, device: &DeviceId) -> Result<(), Refusal> {
         let head = CallHead {
             caller: Some(Caller { actor: self.actor(user), roles: Vec::new() }),
             path: vec![device.to_string()],

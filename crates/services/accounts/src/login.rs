@@ -103,6 +103,11 @@ impl Login {
         Issued { generation, login, ..Issued::at(self.started_ms) }
     }
 
+    pub(crate) fn is_live(&self, now_ms: u64) -> bool {
+        !self.has_ended && !self.has_expired(now_ms)
+    }
+
+    /// Age alone does not end a login for good, because the clock may be ahead.
     pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
         let start_ms =
             dates::found(self.started_ms, self.found_ms, now_ms).unwrap_or(self.started_ms);

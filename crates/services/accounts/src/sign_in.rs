@@ -103,6 +103,16 @@ impl Accounts<'_> {
         if account.login(&id).is_some_and(|login| login.end(standing.cutoffs.as_ref()).is_some()) {
             return self.unless_signed_out(&refresh_token, ended()).await;
         }
+        // A login with a future start has run its time, and is ended below so that it cannot return.
+        if let Some(login) = account.login(&id)
+            && login.has_expired(unix_ms())
+            && !conversation::dates::is_future(login.started_ms, unix_ms())
+        {
+            if !account.has_device(&login.device, unix_ms()) {
+                _ = self.stop_push(&account.user, &login.device).await;
+            }
+            return Err(ended());
+        }
         let mut is_reused = false;
         let rotate = |account: &mut Account| {
             let now_ms = unix_ms();
