@@ -29,8 +29,9 @@ impl Scrub {
     /// If this row is a follower whose thread may have expired completely, returns the root.
     pub(super) fn thread_to_check(&self, row: &StampedRow) -> Option<u64> {
         let ScrubTarget::Superseded { .. } = self.target else { return None };
-        let FollowerRow { root, .. } = row.read::<FollowerRow>()?;
-        (root < self.cursor.first_seq).then_some(root)
+        let FollowerRow { root, seq, .. } = row.read::<FollowerRow>()?;
+        let first_seq = self.cursor.first_seq;
+        (root < first_seq && seq <= first_seq).then_some(root)
     }
 
     /// If this row is a follower whom only the root has mentioned, and the root may have been

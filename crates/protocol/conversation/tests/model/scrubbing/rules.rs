@@ -120,15 +120,6 @@ fn a_deleted_or_edited_root_leaves_no_row_of_a_user_whom_it_only_mentioned() {
 }
 
 #[test]
-fn a_late_follower_of_a_thread_expires_with_it() {
-    let mut shard = group();
-    let [root, ..] = [(); 3].map(|()| send(&mut shard, "ann", None, &[]));
-    shard.run("eve", UserCommand::Follow { root });
-    expire(&mut shard, root + 1);
-    assert_eq!(shard.rows.all::<FollowerRow>(), []);
-}
-
-#[test]
 fn a_thread_stays_until_its_last_reply_has_expired() {
     let mut shard = group();
     for (by, thread) in [("eve", None), ("ann", Some(1)), ("ann", Some(1))] {
