@@ -138,7 +138,7 @@ impl Auth {
     /// the token creates anything that outlives it.
     pub(crate) fn apply_demotion(&self, claims: &mut Claims) {
         if self.roles.is_demoted(claims) {
-            claims.roles.retain(|role| role != wire::service::TENANT_ADMIN);
+            claims.roles.retain(|role| role != wire::ids::TENANT_ADMIN);
         }
     }
 

@@ -18,6 +18,9 @@ pub use part::Part;
 pub use principal::{DeviceId, Subject, TenantId, UserId};
 pub use shard::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
+/// The name of the role that manages a tenant.
+pub const TENANT_ADMIN: &str = "tenant_admin";
+
 /// An invalid identifier.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {why}")]

@@ -14,8 +14,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use self::marks::Marks;
-use crate::ids::{DeviceId, Subject, UserId};
-use crate::service::TENANT_ADMIN;
+use crate::ids::{DeviceId, Subject, TENANT_ADMIN, UserId};
 
 /// The operation of [`STORED_LISTS`](crate::service::STORED_LISTS) that stores a [`Request`].
 pub const ADD_OPERATION: &str = "revocations.add";

@@ -6,7 +6,7 @@ use smol_str::SmolStr;
 
 use crate::change::StreamPosition;
 use crate::command::{Actor, TableWrite};
-use crate::ids::{ConversationId, DeviceId, RegionId, Subject, TenantId, UserId};
+use crate::ids::{ConversationId, DeviceId, RegionId, Subject, TENANT_ADMIN, TenantId, UserId};
 
 /// The services that handle calls. Append only: the index is the service's number on the wire.
 pub const NAMES: [&str; 6] = ["push", "search", "media", "hooks", "moderation", "compliance"];
@@ -28,8 +28,6 @@ pub const REVOCATION_HEADER: &str = "hearth-revocation";
 /// of a call is the conversation, and its body a [`CheckPayload`](crate::client::check::CheckPayload).
 pub const CHECKS: &str = "checks";
 
-/// The role that manages a tenant.
-pub const TENANT_ADMIN: &str = "tenant_admin";
 /// The roles that an identity token can grant in its tenant.
 pub const TENANT_ROLES: [&str; 3] = [TENANT_ADMIN, "moderator", "compliance"];
 

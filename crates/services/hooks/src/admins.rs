@@ -10,8 +10,8 @@ use service::staff::Staff;
 use service::{ServiceContext, Table, revocations};
 use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal};
+use wire::ids::TENANT_ADMIN;
 use wire::revocation::{AccountScope, Grant, TokenRevocation};
-use wire::service::TENANT_ADMIN;
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
 /// A token that a user has presented.
