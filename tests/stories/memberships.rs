@@ -115,7 +115,12 @@ async fn a_replay_stays_within_the_membership(ann: &User, bob: &User, mut positi
         // This time hides the join from the read of Bob's stream.
         let forged = forge(&start, &id, tasks::clock::unix_ms());
         post(ann, &id, "first").await;
-        let (received, as_member) = run_sdk(bob, position, 1).await;
+        // A session starts from the nearest replica, and gets the join live until that has it.
+        let (received, as_member) = eventually("the join to reach the replica", || async {
+            let run = run_sdk(bob, position.clone(), 1).await;
+            (run.0 != ["conversation.joined"]).then_some(run)
+        })
+        .await;
         assert_eq!(received, ["first"]);
         ann.request_ok(
             "DELETE",
