@@ -179,22 +179,50 @@ async fn a_failover_is_followed_whether_the_old_primary_is_read_only_silent_or_w
 
 #[tokio::test]
 #[ignore = "ci: redis"]
-async fn a_purge_of_a_managed_redis_deletes_the_keys_of_its_unreachable_replica() {
-    let (Some(primary), Some(replica)) = (Server::start_managed(), Server::start_managed()) else {
-        return;
-    };
-    assert_eq!(primary.cli(&["config", "set", "repl-diskless-sync-delay", "0"]).trim(), "OK");
-    assert_eq!(replica.cli(&["config", "set", "replica-announce-ip", "a.invalid"]).trim(), "OK");
-    let state = Redis::new(REGION, ZONE, options_for(&primary)).unwrap();
-    state.register(&[session("berlin"), session("boston")]).await.unwrap();
-    let address = primary.address();
-    let (host, port) = address.split_once(':').unwrap();
-    assert_eq!(replica.cli(&["replicaof", host, port]).trim(), "OK");
-    replica.wait_until("it has the keys", |replica| replica.cli(&["keys", "*"]).contains("berlin"));
-    assert!(state.probe_purge().await.unwrap());
-    state.purge(&|user| user.tenant.as_str() == "berlin").await.unwrap();
-    let keys = replica.cli(&["keys", "*"]);
-    assert!(keys.contains("boston") && !keys.contains("berlin"), "{keys}");
+async fn a_purge_without_bgsave_completes_only_if_the_replica_is_out_of_reach() {
+    for is_denied in [false, true] {
+        let start = if is_denied { Server::start } else { Server::start_managed };
+        let [Some(primary), Some(replica), Some(mut gone)] = [(); 3].map(|()| start()) else {
+            return;
+        };
+        gone.kill();
+        for server in [&primary, &replica].into_iter().filter(|_| is_denied) {
+            assert_eq!(server.cli(&["acl", "setuser", "default", "-bgsave"]).trim(), "OK");
+        }
+        assert_eq!(primary.cli(&["config", "set", "repl-diskless-sync-delay", "0"]).trim(), "OK");
+        let state = Redis::new(REGION, ZONE, options_for(&primary)).unwrap();
+        state.register(&[session("berlin"), session("boston")]).await.unwrap();
+        let (address, closed) = (primary.address(), gone.address());
+        let (host, port) = address.split_once(':').unwrap();
+        assert_eq!(replica.cli(&["replicaof", host, port]).trim(), "OK");
+        replica.wait_until("it has the keys", |it| it.cli(&["keys", "*"]).contains("berlin"));
+        let error = state.purge(&|_| false).await.unwrap_err().0;
+        assert!(error.contains("replica") && error.contains("without BGSAVE"), "{error}");
+
+        let closed = closed.split_once(':').unwrap().1;
+        assert_eq!(replica.cli(&["config", "set", "replica-announce-port", closed]).trim(), "OK");
+        assert_eq!(primary.cli(&["client", "kill", "type", "replica"]).trim(), "1");
+        let announced = format!("port={closed},state=online");
+        primary
+            .wait_until("it is back", |it| it.cli(&["info", "replication"]).contains(&announced));
+        assert!(state.probe_purge().await.unwrap());
+        state.purge(&|user| user.tenant.as_str() == "berlin").await.unwrap();
+        let keys = replica.cli(&["keys", "*"]);
+        assert!(keys.contains("boston") && !keys.contains("berlin"), "{keys}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "ci: redis"]
+async fn a_server_with_a_snapshot_and_without_bgsave_fails_the_probe_and_the_purge() {
+    let Some(server) = Server::start_managed() else { return };
+    let state = Redis::new(REGION, ZONE, options_for(&server)).unwrap();
+    state.register(&[session("berlin")]).await.unwrap();
+    state.purge(&|_| false).await.unwrap();
+    assert_eq!(server.cli(&["config", "set", "save", "1 1"]).trim(), "OK");
+    server.wait_until("it has saved", |it| !it.cli(&["info"]).contains("rdb_saves:0"));
+    assert!(state.probe_purge().await.unwrap_err().0.contains("BGSAVE"));
+    assert!(state.purge(&|_| true).await.unwrap_err().0.contains("without BGSAVE"));
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 //! An erased user is known only by a hash of their id, so the keys must be scanned. A deleted key
 //! stays in the append-only file and the snapshot until the server rewrites them. Deletions are
 //! replicated but rewrites are not, so each replica is contacted directly, and the purge fails if
-//! one may be disconnected. A managed service removes the commands that rewrite files, and its
+//! one may be disconnected. A managed service withholds the commands that rewrite files, and its
 //! replicas may be unreachable, so there the purge only waits until they have the deletions.
 
 use std::collections::BTreeMap;
@@ -21,8 +21,9 @@ const SCAN_KEYS: usize = 1_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The words with which managed services reject a command that they have removed.
 const REMOVED: [&str; 4] = ["unknown command", "not allowed", "disallowed", "not available"];
-/// Returns whether the user may run a command, without running it.
-const IS_PERMITTED: &str = "return redis.acl_check_cmd(ARGV[1])";
+/// Returns whether a command exists and the user may run it, without running it.
+const IS_PERMITTED: &str =
+    "local exists, may = pcall(redis.acl_check_cmd, ARGV[1]) return exists and may";
 
 /// A single server, or the primary that serves `slot` in a cluster.
 struct Server {
@@ -37,7 +38,7 @@ pub(super) async fn run(redis: &Redis, users: UserFilter<'_>) -> Result<(), Unav
     for server in any.primaries().await? {
         server.delete_keys(redis, users).await?;
         purged_servers += 1;
-        if server.is_managed().await? {
+        if Box::pin(server.is_managed(redis)).await? {
             purged_servers += server.wait_for_replicas().await?;
             is_managed = true;
             continue;
@@ -68,7 +69,7 @@ pub(super) async fn probe(redis: &Redis) -> Result<bool, Unavailable> {
     for server in (Server { connection: redis.connector.open()?, slot: 0 }).primaries().await? {
         server.query::<()>(cmd("SCAN").arg(0).arg("COUNT").arg(1)).await?;
         let has_replicas = is_positive(&server.replication().await?, "connected_slaves");
-        if server.is_managed().await? {
+        if Box::pin(server.is_managed(redis)).await? {
             is_managed = true;
             continue;
         }
@@ -121,10 +122,7 @@ async fn purge_replica(
     address: &str,
     primary_offset: Option<u64>,
 ) -> Result<Vec<String>, Unavailable> {
-    let servers = vec![address.to_owned()];
-    let options = RedisOptions { servers, is_cluster: false, ..primary.options.clone() };
-    let connector = Connector::new(options).map_err(|it| Unavailable(it.to_string()))?;
-    let server = Server { connection: connector.open()?, slot: 0 };
+    let server = Server::replica(primary, address)?;
     loop {
         let info = server.replication().await?;
         let is_linked = info.get::<String>("master_link_status").as_deref() == Some("up");
@@ -180,6 +178,11 @@ fn has_used_snapshot(info: &InfoDict) -> bool {
         || count(info, "rdb_last_save_time") > started + 1
 }
 
+/// Returns whether the server reports no path for its program, as only a provider's build does.
+fn hides_its_machine(info: &InfoDict) -> bool {
+    info.get::<String>("executable").is_none_or(|path| !path.contains(['/', '\\']))
+}
+
 /// Returns the command and the status field for each file that may exist. A server without
 /// persistence has none.
 fn rewrites(info: &InfoDict, is_replica: bool) -> Vec<(&'static str, &'static str)> {
@@ -192,6 +195,13 @@ fn rewrites(info: &InfoDict, is_replica: bool) -> Vec<(&'static str, &'static st
 }
 
 impl Server {
+    fn replica(primary: &Redis, address: &str) -> Result<Self, Unavailable> {
+        let servers = vec![address.to_owned()];
+        let options = RedisOptions { servers, is_cluster: false, ..primary.options.clone() };
+        let connector = Connector::new(options).map_err(|it| Unavailable(it.to_string()))?;
+        Ok(Self { connection: connector.open()?, slot: 0 })
+    }
+
     async fn send(&self, command: &Cmd) -> RedisResult<Value> {
         match self.connection.clone() {
             Connection::Single(mut server) => command.query_async(&mut server).await,
@@ -227,13 +237,36 @@ impl Server {
         Ok(slots.into_values().map(at).collect())
     }
 
-    /// Returns whether the server lacks BGSAVE, by sending it with an invalid argument. A missing
-    /// permission does not count, because the operator can grant it.
-    async fn is_managed(&self) -> Result<bool, Unavailable> {
+    /// Returns whether the files are a provider's. An operator can withhold BGSAVE too, so the server
+    /// must also hide its machine, or have no file of its own and hide its replicas.
+    async fn is_managed(&self, redis: &Redis) -> Result<bool, Unavailable> {
+        if !self.lacks_bgsave().await? {
+            return Ok(false);
+        }
+        let info = self.persistence().await?;
+        if hides_its_machine(&info) {
+            return Ok(true);
+        }
+        let addresses = replicas(&self.replication().await?)?;
+        if addresses.is_empty() || !rewrites(&info, false).is_empty() {
+            return Ok(false);
+        }
+        for address in addresses {
+            if let Ok(replica) = Self::replica(redis, &address)
+                && replica.replication().await.is_ok()
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns whether BGSAVE is removed or denied, by sending it with an invalid argument.
+    async fn lacks_bgsave(&self) -> Result<bool, Unavailable> {
         let Err(error) = self.send(cmd("BGSAVE").arg("PROBE")).await else { return Ok(false) };
         let is_detail = |text| error.detail().is_some_and(|detail| detail.contains(text));
         match error.kind() {
-            ErrorKind::Server(ServerErrorKind::NoPerm) => Ok(false),
+            ErrorKind::Server(ServerErrorKind::NoPerm) => Ok(true),
             ErrorKind::Server(_) if is_detail("syntax error") => Ok(false),
             ErrorKind::Server(_) if REMOVED.into_iter().any(is_detail) => Ok(true),
             _ => Err(unavailable(&error)),
@@ -288,7 +321,9 @@ impl Server {
     async fn rewrite_files(&self, is_replica: bool) -> Result<(), Unavailable> {
         // A rewrite that is already running may have started before the keys were deleted.
         for (command, status) in rewrites(&self.wait_until_idle().await?, is_replica) {
-            self.query::<()>(&cmd(command)).await?;
+            self.query::<()>(&cmd(command)).await.map_err(|Unavailable(error)| {
+                Unavailable(format!("a file may keep erased data without {command}: {error}"))
+            })?;
             if self.wait_until_idle().await?.get::<String>(status).as_deref() != Some("ok") {
                 return Err(Unavailable(format!("{command} failed: `dir` must be writable")));
             }
@@ -306,5 +341,18 @@ impl Server {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_server_without_the_path_of_its_program_hides_its_machine() {
+        let hides = |info: &str| hides_its_machine(&InfoDict::new(info));
+        assert!(hides("os:Amazon ElastiCache\r\nexecutable:-\r\nconfig_file:-\r\n"));
+        assert!(hides("redis_version:7.2.0\r\n"));
+        assert!(!hides("os:Linux\r\nexecutable:/data/redis-server\r\nconfig_file:\r\n"));
     }
 }
