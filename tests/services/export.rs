@@ -153,6 +153,11 @@ async fn a_file_export_contains_one_zone_in_order_across_moves_and_crashes() {
         export(&mesh, dir, "file x --zone eu --cursor chats"),
         "not a valid cursor file",
     );
+    fs::create_dir(dir.join("stuck.next")).unwrap();
+    assert_refused(
+        export(&mesh, dir, "file y --zone global --cursor stuck"),
+        "--cursor stuck: cannot write the cursor file",
+    );
 
     // Once this message is in the file, the cursors of all earlier messages have been saved.
     ann.send(&group, 1).await;

@@ -11,7 +11,7 @@ use anyhow::{Context as _, anyhow, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use control_api::discovery::{DataDir, LocalMesh};
 use control_api::interrupt::{Interrupted, Interrupts};
-use export::{Access, CursorFile, Mechanism, Sink, Source, ZoneLog};
+use export::{Access, CursorFile, ExportError, Mechanism, Sink, Source, ZoneLog};
 use objects::Storage;
 use service::egress::ZoneHosts;
 use tasks::Tasks;
@@ -154,7 +154,10 @@ async fn execute(Options { destination }: Options) -> anyhow::Result<()> {
     let cursors = CursorFile::open(&log.cursor).with_context(cursor)?;
     let mut signals = Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate])?;
     tokio::select! {
-        Err(error) = export::run(&*source, &mut *sink, cursors) => Err(error.into()),
+        Err(error) = export::run(&*source, &mut *sink, cursors) => match error {
+            ExportError::Cursors(_) => Err(error).with_context(cursor),
+            ExportError::Refused(_) => Err(error.into()),
+        },
         _ = signals.next() => Ok(()),
     }
 }
