@@ -39,8 +39,8 @@ const HEADERS: [&str; 5] =
 /// Maximum size of a reply that is not streamed.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Transforms the body of a service's reply. Returns `None` if the body is malformed.
-type Rewrite = fn(&Shared, &TenantId, &[u8]) -> Option<Vec<u8>>;
+/// Transforms the body of a service's reply.
+type Rewrite = fn(&Shared, &TenantId, &[u8]) -> Result<Vec<u8>, Refusal>;
 
 /// The handler for a route that a service implements.
 #[derive(Clone, Copy)]
@@ -204,7 +204,7 @@ impl Forward {
         } else {
             let body = calls::read(&mut reply.body, REPLY_BYTES_MAX).await?;
             match self.rewrite {
-                Some(rewrite) => rewrite(&shared, &tenant, &body).ok_or_else(internal)?.into(),
+                Some(rewrite) => rewrite(&shared, &tenant, &body)?.into(),
                 None => body.into(),
             }
         };

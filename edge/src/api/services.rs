@@ -5,10 +5,12 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{delete, get, post, put};
 use serde_json::Value;
+use wire::command::Refusal;
 use wire::{TenantId, UserId};
 
 use super::bots;
 use super::forward::{OwnErasure, forward};
+use crate::problem::internal;
 use crate::shared::Shared;
 
 type Routes = Router<Arc<Shared>>;
@@ -37,13 +39,17 @@ fn search() -> Routes {
 }
 
 /// Removes the messages that an erasure has yet to delete from a page of search results.
-fn without_erased_hits(shared: &Shared, tenant: &TenantId, body: &[u8]) -> Option<Vec<u8>> {
-    let mut page: Value = serde_json::from_slice(body).ok()?;
-    page.get_mut("hits")?.as_array_mut()?.retain(|hit| {
+fn without_erased_hits(
+    shared: &Shared,
+    tenant: &TenantId,
+    body: &[u8],
+) -> Result<Vec<u8>, Refusal> {
+    let mut page: Value = serde_json::from_slice(body).map_err(|_| internal())?;
+    page.get_mut("hits").and_then(Value::as_array_mut).ok_or_else(internal)?.retain(|hit| {
         let sender = hit["sender"].as_str().and_then(|sender| UserId::new(sender).ok());
         sender.is_none_or(|sender| !shared.auth.erased.contains(tenant, &sender))
     });
-    serde_json::to_vec(&page).ok()
+    serde_json::to_vec(&page).map_err(|_| internal())
 }
 
 fn media() -> Routes {

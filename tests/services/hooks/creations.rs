@@ -49,5 +49,9 @@ async fn a_repeated_creation_returns_the_same_thing_and_never_revives_it() {
             user.delete(&format!("{list}/{}", text(&first.body[id]))).await;
             assert_eq!(create(user, path, &body).await.code(), "conflict", "{path}");
         }
+        let body = json!({"name": "Rotated"});
+        let bot = text(&create(user, "/v1/bots", &body).await.body["user_id"]);
+        user.request_ok("POST", &format!("/v1/bots/{bot}/token"), Value::Null).await;
+        assert_eq!(create(user, "/v1/bots", &body).await.code(), "conflict", "a revoked token");
     }
 }
