@@ -1,7 +1,7 @@
 //! Tests of `hearth chat --encrypted` in pipes.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use hearth_stories::e2ee::Online;
@@ -172,6 +172,32 @@ async fn commands_show_devices_and_explain_missing_text(
     assert!(!plain.contains("<ann>"), "{plain}");
 }
 
+/// Moves a device of the only mesh under `keys` to where release 0.3.0 kept it.
+fn move_as_in_0_3_0(keys: &Path, device: &str) -> PathBuf {
+    let mesh = std::fs::read_dir(keys).unwrap().next().unwrap().unwrap().path();
+    std::fs::rename(mesh.join(device), keys.join(device)).unwrap();
+    keys.join(device)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_meshes_share_no_device_and_an_earlier_directory_stays_with_its_mesh() {
+    let (first, second) = (Mesh::for_load("one-region"), Mesh::for_load("one-region"));
+    let dir = tempfile::tempdir().unwrap();
+    let devices = async |mesh: &Mesh, user: &str| {
+        Chat { mesh, user, keys: dir.path(), target: "notes" }.run(&[], "").await;
+        let user = hearth_stories::user::User::new(mesh, &mesh.regions()[0], "demo", user);
+        let listed = user.get("/v1/identity").await["devices"].take();
+        assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");
+        listed[0]["device_id"].clone()
+    };
+    let (ann, bob) = (devices(&first, "ann").await, devices(&first, "bob").await);
+    move_as_in_0_3_0(dir.path(), "device-bob@demo");
+    for (user, device) in [("ann", ann), ("bob", bob)] {
+        assert_ne!(devices(&second, user).await, device, "{user}");
+        assert_eq!(devices(&first, user).await, device, "{user}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_was_stopped_during_a_restore_skips_no_message() {
     fn chat<'a>(mesh: &'a Mesh, keys: &'a Path, user: &'a str, target: &'a str) -> Chat<'a> {
@@ -182,12 +208,13 @@ async fn a_follower_that_was_stopped_during_a_restore_skips_no_message() {
     let (ann, bob) = (chat(&mesh, keys, "ann", "@bob"), chat(&mesh, keys, "bob", "@ann"));
     bob.run(&[], "").await;
     ann.run(&[], "old\nkept\n").await;
-    // This is the file that release 0.3.0 has left after the first message.
+    // These are the files that release 0.3.0 has left after the first message.
+    let device = move_as_in_0_3_0(keys, "device-bob@demo");
     let open = json!({"kind": "direct", "user_id": "bob", "encryption": "mls"});
     let user = hearth_stories::user::User::new(&mesh, &mesh.regions()[0], "demo", "ann");
     let opened = user.request_ok("POST", "/v1/conversations", open).await;
     let id = crate::text(&opened["conversation_id"]);
-    std::fs::write(keys.join(format!("device-bob@demo/followed-{id}")), "1").unwrap();
+    std::fs::write(device.join(format!("followed-{id}")), "1").unwrap();
     let mut follower = bob.follow("").await;
     assert_eq!(follower.next().await["body"], "kept");
     mesh.run_ok(&["backup", "create", "--to", &backups]);

@@ -368,6 +368,7 @@ async fn serve(
     let setups = setups?;
     let local = LocalMesh {
         pid: std::process::id(),
+        mesh_id: mesh.resources.founding.mesh_id,
         control: format!("http://{bind}"),
         control_token: token,
         ca: mesh.resources.certificates.as_ref().map(|certificates| certificates.ca.clone()),

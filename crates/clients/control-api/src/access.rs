@@ -11,8 +11,8 @@ use client::http::Plain;
 use client::{Endpoints, TokenError, Tokens, Trust};
 use http::Method;
 use tasks::clock;
-use topology::World;
 use topology::world::Transit;
+use topology::{MeshId, World};
 use wire::{DeviceId, TenantId, UserId};
 
 use crate::client::Control;
@@ -30,6 +30,7 @@ const RETURN_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Access {
     dir: PathBuf,
+    mesh_id: MeshId,
     tenant: TenantId,
     /// The regions of the tenant's zone, in world file order.
     regions: Vec<String>,
@@ -51,6 +52,7 @@ impl Access {
         let regions = in_zone.map(|region| region.name.clone()).collect();
         Ok(Self {
             dir: dir.to_owned(),
+            mesh_id: mesh.mesh_id,
             tenant: TenantId::new(&tenant.name)?,
             regions,
             trust: trust(&mesh)?,
@@ -79,6 +81,10 @@ impl Access {
         let date = response.headers().get(http::header::DATE)?.to_str().ok()?;
         let time = httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok()?;
         time.as_millis().try_into().ok()
+    }
+
+    pub fn mesh_id(&self) -> MeshId {
+        self.mesh_id
     }
 
     pub fn tenant(&self) -> &TenantId {
@@ -259,6 +265,7 @@ mod tests {
         let regions = ["a", "b", "c", "d"].map(region).to_vec();
         let mesh = LocalMesh {
             pid: 1,
+            mesh_id: MeshId(1),
             control: String::new(),
             control_token: String::new(),
             regions,

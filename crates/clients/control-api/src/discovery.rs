@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use etcetera::BaseStrategy as _;
 use serde::{Deserialize, Serialize};
+use topology::MeshId;
 
 /// The `--data` option, shared by all commands that use the local mesh.
 #[derive(clap::Args, Clone, Debug)]
@@ -91,6 +92,9 @@ pub fn witness_dir() -> Option<PathBuf> {
 pub struct LocalMesh {
     /// The process ID of `hearth up`.
     pub pid: u32,
+    /// The ID in the founding record, which a restore keeps.
+    #[serde(default)]
+    pub mesh_id: MeshId,
     /// The URL of the control API, such as `http://127.0.0.1:40123`.
     pub control: String,
     /// The bearer token for the control API.
@@ -327,7 +331,8 @@ mod tests {
         };
         let (control, control_token) = ("http://c".into(), "t".into());
         let (regions, tenants) = (vec![region], vec![tenant]);
-        LocalMesh { pid, control, control_token, regions, tenants, ca: None, wan: false }
+        let mesh_id = MeshId(1);
+        LocalMesh { pid, mesh_id, control, control_token, regions, tenants, ca: None, wan: false }
     }
 
     #[test]

@@ -1,17 +1,15 @@
 //! Requests for end-to-end encrypted conversations, shared by all modes.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use client::e2ee::{Device, DeviceError, Participant, Status, Trust, Wait};
 use client::{Event, Http, HttpError};
 use control_api::text::sanitize;
-use etcetera::BaseStrategy as _;
 use tokio::time::{Instant, sleep};
 use wire::client::event::GroupPayload;
 use wire::client::http::CreateGroup;
 use wire::client::mls::Encryption;
-use wire::{ConversationId, ConversationKind, ErrorCode, TenantId, UserId};
+use wire::{ConversationId, ConversationKind, ErrorCode};
 
 /// The status lines of a command. Those that start with `⚠` are warnings.
 pub(super) type Lines = Result<Vec<String>, DeviceError>;
@@ -21,23 +19,6 @@ pub(super) const PIPE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// Timeout for a first recipient, who may be starting at the same time as the pipe.
 const RECIPIENT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECIPIENT_POLL_INTERVAL: Duration = Duration::from_millis(700);
-
-/// Returns the directory of a user's device under `--keys`. The default is outside the mesh's data
-/// directory, which must never contain plaintext.
-pub(super) fn key_dir(
-    keys: Option<PathBuf>,
-    tenant: &TenantId,
-    user: &UserId,
-) -> anyhow::Result<PathBuf> {
-    let default = || Some(etcetera::choose_base_strategy().ok()?.data_dir().join("hearth-keys"));
-    let Some(root) = keys.or_else(default) else {
-        anyhow::bail!("cannot determine the home directory: specify --keys DIR");
-    };
-    // A user id may contain any character, and may be too long for a file name once encoded.
-    let encoded = client::http::encode(&format!("{user}@{tenant}")).replace("%40", "@");
-    let parts = encoded.as_bytes().chunks(200).map(String::from_utf8_lossy);
-    Ok(parts.fold(root, |dir, part| dir.join(format!("device-{part}"))))
-}
 
 /// Opens `@user`, an id or the name of a group. Creates the group if the user has no encrypted one
 /// with that name.

@@ -12,6 +12,7 @@
 //! | `pipe` | pipe mode, in which every line is a message |
 //! | `follow` | follow mode, which prints an encrypted conversation as JSON lines |
 //! | `encrypted` | requests for encrypted conversations: opening, devices and safety numbers |
+//! | `key_dir` | finds the directory of the device's keys |
 //! | `account` | requests for the user's identity: approval, backup and recovery |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
@@ -23,6 +24,7 @@ mod draw;
 mod encrypted;
 mod follow;
 mod input;
+mod key_dir;
 mod line_reader;
 mod lines;
 mod model;
@@ -34,8 +36,7 @@ mod terminal;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-use anyhow::Context as _;
-use client::e2ee::Keys;
+use client::Http;
 use control_api::access::Access;
 use control_api::discovery::DataDir;
 use time::UtcOffset;
@@ -102,13 +103,6 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     control_api::runtime::block_on(chat(options, offset))
 }
 
-/// Returns the device's keys and their directory.
-async fn open_keys(options: &Options, access: &Access) -> anyhow::Result<(Keys, PathBuf)> {
-    let dir = encrypted::key_dir(options.keys.clone(), access.tenant(), &options.user)?;
-    let keys = Keys::open(&dir, &options.user).await.with_context(|| dir.display().to_string())?;
-    Ok((keys, dir))
-}
-
 async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
     let dir = options.data.path()?;
     let mut access = Access::open(&dir, options.tenant.as_deref())?;
@@ -130,7 +124,8 @@ async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
     model.prefers_encrypted = options.encrypted;
     model.requires_keys = options.encrypted || options.keys.is_some();
     if model.requires_keys || is_interactive {
-        match open_keys(&options, &access).await {
+        let http = Http::new(&client);
+        match Box::pin(key_dir::open(options.keys.clone(), &access, &options.user, &http)).await {
             Ok((keys, dir)) => {
                 client.tokens = access.tokens(&options.user, Some(keys.device()));
                 client.keys = Some(keys);

@@ -4,6 +4,7 @@ use ::http::Method;
 use wire::ConversationId;
 use wire::client::event::{PresencePayload, PresenceResponse};
 use wire::client::http::{BackupsResponse, LimitsResponse};
+use wire::client::mls::IdentityResponse;
 use wire::client::person::{
     BlocksResponse, ConversationSettingsPayload, MePayload, PatchConversationSettings, PatchMe,
     UserPayload, UsersResponse,
@@ -118,6 +119,14 @@ impl Http {
     ) -> Result<ConversationSettingsPayload, HttpError> {
         let path = format!("/v1/conversations/{conversation}/settings");
         self.request(Method::PATCH, &path, Some(json_body(patch))).await
+    }
+
+    /// Fetches the user's public identity key, and the devices that have used encryption.
+    ///
+    /// # Errors
+    /// See [`HttpError`].
+    pub async fn identity(&self) -> Result<IdentityResponse, HttpError> {
+        self.get("/v1/identity").await
     }
 
     /// Revokes the tokens that name one of the user's devices, and ends its sessions and pushes.
