@@ -644,6 +644,7 @@ components:
         after_ver: {"type": "object", "description": "The last `ver` that the client has in each conversation that is not in `after`.", "additionalProperties": {"type": "integer", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}}
         ended: {"type": "array", "description": "The named conversations that the user has left. Instead of `not_a_member`, each gets the rest of one membership, up to its `conversation.left`.", "items": {"$ref": "./openapi.yaml#/components/schemas/ConversationId"}}
         epochs: {"type": "object", "description": "The `epoch` of the message or change at each position. A position that a failover or a restore has abandoned gets `sync.reset`.", "additionalProperties": {"type": "integer", "format": "int64", "maximum": 9223372036854775807, "minimum": 0}}
+        era: {"type": "integer", "description": "The `restore.era` of the positions. Without it, a ticket or `epochs`, a position that follows a restore gets `sync.reset` once in each session.", "format": "int64", "maximum": 255, "minimum": 0}
       examples:
         - {"after": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40}}
     TypingSendPayload:

@@ -3946,19 +3946,21 @@ components:
     GroupEntry:
       type: "object"
       description: "A group or channel in the directory."
-      required: ["conversation_id", "kind", "name", "topic", "member_count", "joined", "join_policy", "auto_join"]
+      required: ["conversation_id", "kind", "name", "named_ms", "topic", "member_count", "joined", "join_policy", "auto_join"]
       additionalProperties: true
       properties:
         auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        deactivated_count: {"type": "integer", "description": "How many of them are deactivated accounts. Absent if there are none.", "format": "int64", "minimum": 0}
         join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
         joined: {"type": "boolean", "description": "Whether the caller is a member."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
         member_count: {"type": "integer", "description": "The total number of members.", "format": "int64", "minimum": 0}
         name: {"type": "string", "description": "The group name."}
+        named_ms: {"type": "integer", "description": "When the group got this name, in Unix milliseconds.", "format": "int64", "minimum": 0}
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
       examples:
-        - {"auto_join": false, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "join_policy": "open", "joined": false, "kind": "group", "member_count": 2, "name": "lighthouse keepers", "topic": "who lights the lamp"}
+        - {"auto_join": false, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "join_policy": "open", "joined": false, "kind": "group", "member_count": 2, "name": "lighthouse keepers", "named_ms": 1767225600000, "topic": "who lights the lamp"}
     GroupPayload:
       type: "object"
       description: "A conversation of any kind, as seen by its members."
@@ -3969,6 +3971,7 @@ components:
         auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        deactivated_count: {"type": "integer", "description": "How many of them are deactivated accounts. Only in the response to `GET`, and absent if there are none.", "format": "int64", "minimum": 0}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
         encryption: {"$ref": "#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
         epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "format": "int64", "minimum": 0}
@@ -3986,12 +3989,13 @@ components:
         members_next: {"type": "string", "description": "Pass this as `members_after` to get the next page. Absent on the last page."}
         meta: {"type": "object", "description": "The application's data, exactly as it was written. Absent if there is none.", "additionalProperties": true}
         name: {"type": ["string", "null"], "description": "The group name, or null for a direct conversation."}
+        named_ms: {"type": "integer", "description": "When the group got this name, in Unix milliseconds. Absent if it has none.", "format": "int64", "minimum": 0}
         pins: {"type": "array", "description": "The `seq` of each pinned message, in the order in which they were pinned.", "items": {"type": "integer", "format": "int64", "minimum": 0}}
         post_policy: {"$ref": "#/components/schemas/PostPolicy", "description": "The members who may post in a group."}
         topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
         zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
       examples:
-        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "frozen": false, "head_seq": 42, "history_visibility": "all", "home_pinned": true, "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+        - {"acting_region": "us-east", "auto_join": false, "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "first_seq": 1, "frozen": false, "head_seq": 42, "history_visibility": "all", "home_pinned": true, "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "named_ms": 1767225600000, "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
     GroupsResponse:
       type: "object"
       description: "Response to `GET /v1/groups`."
@@ -4001,7 +4005,7 @@ components:
         groups: {"type": "array", "description": "One page of groups and channels. It can be short even if more follow.", "items": {"$ref": "#/components/schemas/GroupEntry"}}
         next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
       examples:
-        - {"groups": [{"auto_join": false, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "join_policy": "open", "joined": false, "kind": "group", "member_count": 2, "name": "lighthouse keepers", "topic": "who lights the lamp"}], "next": null}
+        - {"groups": [{"auto_join": false, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "join_policy": "open", "joined": false, "kind": "group", "member_count": 2, "name": "lighthouse keepers", "named_ms": 1767225600000, "topic": "who lights the lamp"}], "next": null}
     HandshakeResponse:
       type: "object"
       description: "Response to `GET /v1/conversations/{id}/mls/commits/{ver}`."
@@ -4222,6 +4226,7 @@ components:
       required: ["name", "member_count", "invited_by"]
       additionalProperties: true
       properties:
+        deactivated_count: {"type": "integer", "description": "How many of them are deactivated accounts. Absent if there are none.", "format": "int64", "minimum": 0}
         invited_by: {"type": "string", "description": "The creator of the link."}
         member_count: {"type": "integer", "description": "The number of members.", "format": "int64", "minimum": 0}
         name: {"type": "string", "description": "The name of the group."}
@@ -5176,6 +5181,7 @@ components:
         actions: {"type": "array", "description": "The actions taken, oldest first. Each action appears at most once.", "items": {"$ref": "#/components/schemas/ReportDecision"}}
         context: {"type": "array", "description": "The preceding messages, oldest first.", "items": {"$ref": "#/components/schemas/MessageCopy"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        erased: {"type": "string", "description": "What has been erased since the report. Its message cannot be released then, and an erased sender cannot be suspended.", "x-extensible-enum": ["sender", "conversation", null]}
         field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "x-extensible-enum": ["group_name", "topic", "display_name", "status_text", "reaction", "username", null]}
         message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent once the report is dismissed, or its evidence has expired or was erased."}
         note: {"type": "string", "description": "The reporter's note."}

@@ -142,11 +142,11 @@ Franking:
 GoawayPayload:
   - {reconnect_after_ms: 1500, alternatives: ['http://127.0.0.1:8081'], reason: draining}
 GroupEntry:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, named_ms: 1767225600000, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}
 GroupPayload:
-  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, home_pinned: true, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, frozen: false, pins: [7]}
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, named_ms: 1767225600000, zone: global, home_region: us-east, home_pinned: true, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, first_seq: 1, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, auto_join: false, history_visibility: all, frozen: false, pins: [7]}
 GroupsResponse:
-  - {groups: [{conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}], next: null}
+  - {groups: [{conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, named_ms: 1767225600000, topic: who lights the lamp, member_count: 2, joined: false, join_policy: open, auto_join: false}], next: null}
 HandshakeResponse:
   - {commit: AAEAAQ==, welcome: AAEAAw==}
 Hello:

@@ -181,6 +181,7 @@ pub(super) fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload
         conversation_id: view.conversation,
         kind: view.conversation.kind,
         name: view.name.as_ref().map(ToString::to_string),
+        named_ms: view.name.is_some().then_some(view.named_ms),
         zone: world
             .zone(shard.zone)
             .map_or_else(|| format!("z{}", shard.zone.0), |zone| zone.name.clone()),

@@ -2652,6 +2652,7 @@ export interface components {
          *         }
          *       ],
          *       "name": "lighthouse keepers",
+         *       "named_ms": 1767225600000,
          *       "pins": [
          *         7
          *       ],
@@ -2669,6 +2670,8 @@ export interface components {
             avatar_media_id: string | null;
             /** @description The conversation id. */
             conversation_id: components["schemas"]["ConversationId"];
+            /** @description How many of them are deactivated accounts. Only in the response to `GET`, and absent if there are none. */
+            deactivated_count?: number;
             /** @description The durability class of its messages. */
             durability: components["schemas"]["Durability"];
             /** @description Present if the conversation is end-to-end encrypted. */
@@ -2705,6 +2708,8 @@ export interface components {
             };
             /** @description The group name, or null for a direct conversation. */
             name: string | null;
+            /** @description When the group got this name, in Unix milliseconds. Absent if it has none. */
+            named_ms?: number;
             /** @description The `seq` of each pinned message, in the order in which they were pinned. */
             pins: number[];
             /** @description The members who may post in a group. */
@@ -2784,6 +2789,7 @@ export interface components {
          *           "kind": "group",
          *           "member_count": 2,
          *           "name": "lighthouse keepers",
+         *           "named_ms": 1767225600000,
          *           "topic": "who lights the lamp"
          *         }
          *       ],
@@ -2806,6 +2812,7 @@ export interface components {
          *       "kind": "group",
          *       "member_count": 2,
          *       "name": "lighthouse keepers",
+         *       "named_ms": 1767225600000,
          *       "topic": "who lights the lamp"
          *     }
          */
@@ -2814,6 +2821,8 @@ export interface components {
             auto_join: boolean;
             /** @description The conversation id. */
             conversation_id: components["schemas"]["ConversationId"];
+            /** @description How many of them are deactivated accounts. Absent if there are none. */
+            deactivated_count?: number;
             /** @description The join policy. */
             join_policy: components["schemas"]["JoinPolicy"];
             /** @description Whether the caller is a member. */
@@ -2824,6 +2833,8 @@ export interface components {
             member_count: number;
             /** @description The group name. */
             name: string;
+            /** @description When the group got this name, in Unix milliseconds. */
+            named_ms: number;
             /** @description The topic, or null if none is set. */
             topic: string | null;
         };
@@ -3081,6 +3092,8 @@ export interface components {
          *     }
          */
         InvitePreview: {
+            /** @description How many of them are deactivated accounts. Absent if there are none. */
+            deactivated_count?: number;
             /** @description The creator of the link. */
             invited_by: string;
             /** @description The number of members. */
@@ -6783,6 +6796,11 @@ export interface components {
             /** @description The preceding messages, oldest first. */
             context?: components["schemas"]["MessageCopy"][];
             conversation_id: components["schemas"]["ConversationId"];
+            /**
+             * @description What has been erased since the report. Its message cannot be released then, and an erased sender cannot be suspended.
+             * @enum {string}
+             */
+            erased?: "sender" | "conversation" | null;
             /**
              * @description Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.
              * @enum {string}

@@ -406,7 +406,8 @@ impl RowBuilder {
         let (conversation, epoch) =
             (change.conversation, changed.recovered_from.unwrap_or(change.epoch));
         for setting in &changed.settings {
-            self.put(&SettingRow { conversation, setting: setting.clone(), epoch, at }, at);
+            let (setting, ts_ms) = (setting.clone(), change.ts_ms);
+            self.put(&SettingRow { conversation, setting, epoch, at, ts_ms }, at);
         }
     }
 

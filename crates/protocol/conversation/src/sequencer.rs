@@ -91,6 +91,8 @@ pub struct Conversation {
     /// The time of the last move, if it was automatic.
     followed_ms: Option<u64>,
     facts: Option<Facts>,
+    /// The time of the creation or the last rename.
+    named_ms: u64,
     is_closed: bool,
     members: BTreeMap<UserId, Member>,
     /// The messages before this seq have expired.
@@ -219,6 +221,7 @@ impl Conversation {
             location: Location::initial(id.shard),
             followed_ms: None,
             facts: None,
+            named_ms: 0,
             is_closed: false,
             members: BTreeMap::new(),
             first_seq: 1,
@@ -250,6 +253,7 @@ impl Conversation {
     #[must_use]
     pub fn load(id: ConversationId, rows: LoadedConversation) -> Self {
         let Some(head) = rows.head else { return Self::empty(id) };
+        let named_ms = rows.named_ms();
         let mut removals = Removals::default();
         removals.load(&rows.members);
         let members = current_members(LoadedSegment { members: rows.members, roles: rows.roles });
@@ -268,6 +272,7 @@ impl Conversation {
                 .placement
                 .map_or_else(|| Location::initial(id.shard), |row| row.location),
             facts: rows.facts.map(Facts::from),
+            named_ms,
             is_closed: rows.closed.is_some(),
             members: members.collect(),
             first_seq: rows.floor.map_or(1, |row| row.first_seq),
@@ -350,7 +355,7 @@ impl Conversation {
             conflicts.observe(change);
         }
         match &change.event {
-            Event::Created(created) => self.apply_created(created),
+            Event::Created(created) => self.apply_created(created, change.ts_ms),
             Event::Message(message) => self.apply_message(change, message, at),
             Event::MembersChanged(changed) => self.apply_members(changed, change.ver),
             Event::User(event) => self.apply_user_event(change, event),
@@ -373,7 +378,7 @@ impl Conversation {
                 self.record_dedupe(change, reacted.seq, reacted.fingerprint, at);
                 self.targets.on_reacted(change, reacted);
             }
-            Event::SettingsChanged(changed) => self.settings.apply(change, changed),
+            Event::SettingsChanged(changed) => self.apply_settings(change, changed),
             Event::Pinned(pinned) => self.pins.clone_from(&pinned.pins),
             Event::InvitesChanged(changed) => {
                 changed.invites.iter().for_each(|invite| self.invites.apply(invite));
@@ -426,7 +431,8 @@ impl Conversation {
         }
     }
 
-    fn apply_created(&mut self, created: &Created) {
+    fn apply_created(&mut self, created: &Created, ts_ms: u64) {
+        self.named_ms = ts_ms;
         self.facts = Some(Facts {
             tenant: created.tenant.clone(),
             name: created.name.clone(),

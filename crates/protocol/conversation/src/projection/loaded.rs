@@ -144,6 +144,13 @@ impl LoadedConversation {
         })
     }
 
+    /// Returns the time of the last rename or, if none has a recorded time, of the creation.
+    pub(crate) fn named_ms(&self) -> u64 {
+        let renamed = self.settings.iter().find(|row| matches!(row.setting, Setting::Name(_)));
+        let renamed_ms = renamed.map(|row| row.ts_ms).filter(|ts_ms| *ts_ms > 0);
+        renamed_ms.or(self.facts.as_ref().map(|row| row.ts_ms)).unwrap_or(0)
+    }
+
     /// Returns the media id of the group's avatar, if one is set.
     #[must_use]
     pub fn avatar(&self) -> Option<&SmolStr> {

@@ -14,6 +14,9 @@ pub struct SettingRow {
     pub epoch: Epoch,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
+    /// The time of the change, in Unix milliseconds. Releases up to 0.3.0 did not record it.
+    #[serde(default)]
+    pub ts_ms: u64,
 }
 
 impl WholeRow for SettingRow {

@@ -190,9 +190,17 @@ impl Conversation {
         if let Some(user) = &scrubbed.user {
             self.removals.set(user, 0);
         } else if self.is_closed && self.members.is_empty() {
-            let Self { id, head_ver, last_epoch, last_ts_ms, .. } = *self;
+            let Self { id, named_ms, head_ver, last_epoch, last_ts_ms, .. } = *self;
             let (location, facts) = (self.location.clone(), self.facts.take());
-            *self = Self { location, facts, head_ver, last_epoch, last_ts_ms, ..Self::empty(id) };
+            *self = Self {
+                location,
+                facts,
+                named_ms,
+                head_ver,
+                last_epoch,
+                last_ts_ms,
+                ..Self::empty(id)
+            };
             self.close();
         }
     }

@@ -33,7 +33,7 @@ impl Settings {
         Self(settings)
     }
 
-    pub(super) fn apply(&mut self, change: &Change, changed: &SettingsChanged) {
+    fn apply(&mut self, change: &Change, changed: &SettingsChanged) {
         let epoch = changed.recovered_from.unwrap_or(change.epoch);
         for setting in &changed.settings {
             self.0.insert(setting.kind(), (setting.clone(), epoch));
@@ -185,6 +185,13 @@ impl Conversation {
     pub(super) fn name(&self) -> Option<SmolStr> {
         let created = || self.facts.as_ref().and_then(|facts| facts.name.as_ref());
         self.settings.name().or_else(created).cloned()
+    }
+
+    pub(super) fn apply_settings(&mut self, change: &Change, changed: &SettingsChanged) {
+        self.settings.apply(change, changed);
+        if changed.settings.iter().any(|setting| matches!(setting, Setting::Name(_))) {
+            self.named_ms = change.ts_ms;
+        }
     }
 
     /// Returns the group's history visibility.

@@ -91,6 +91,7 @@ impl Conversation {
             pins: self.pins.clone(),
             first_seq: self.first_seq,
             follows_members: self.follows_members(),
+            named_ms: self.named_ms,
         }
     }
 

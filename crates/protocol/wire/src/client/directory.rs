@@ -27,6 +27,9 @@ pub struct GroupEntry {
     pub kind: ConversationKind,
     /// The group name.
     pub name: String,
+    /// When the group got this name, in Unix milliseconds.
+    #[serde(default)]
+    pub named_ms: u64,
     /// The topic, or null if none is set.
     pub topic: Option<String>,
     /// The total number of members.
@@ -48,6 +51,7 @@ impl GroupEntry {
             conversation_id: view.conversation,
             kind: view.conversation.kind,
             name: view.name.as_deref().unwrap_or_default().to_owned(),
+            named_ms: view.named_ms,
             topic: settings.topic,
             member_count: view.member_count,
             joined: !view.members.is_empty(),

@@ -22,6 +22,9 @@ pub struct GroupPayload {
     pub kind: ConversationKind,
     /// The group name, or null for a direct conversation.
     pub name: Option<String>,
+    /// When the group got this name, in Unix milliseconds. Absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named_ms: Option<u64>,
     /// The residency zone in which the conversation is stored.
     pub zone: String,
     /// The conversation's home region.

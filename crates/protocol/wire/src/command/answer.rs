@@ -68,6 +68,9 @@ pub struct View {
     /// Whether neither its creator nor an operator has chosen the conversation's home.
     #[serde(default)]
     pub follows_members: bool,
+    /// When the group got its present name, in Unix milliseconds.
+    #[serde(default)]
+    pub named_ms: u64,
 }
 
 impl View {

@@ -530,6 +530,7 @@ pub(super) fn view() -> View {
         settings: settings(),
         pins: vec![3, 8],
         first_seq: 2,
+        named_ms: 100,
     }
 }
 

@@ -90,6 +90,23 @@ fn rows(changes: &[Change]) -> Vec<SettingRow> {
 }
 
 #[test]
+fn only_a_rename_changes_the_time_at_which_a_group_was_named() {
+    let (mut group, mut log) = (group(), Vec::new());
+    assert_eq!(group.outline(REGION).named_ms, NOW);
+    for (now_ms, setting) in
+        [(NOW + 5, Setting::Name("Tee".into())), (NOW + 9, Setting::Topic("green".into()))]
+    {
+        let decision = group.decide(context(now_ms, 1), &actor("ann"), set(vec![setting]), None);
+        let Decision::Commit(changes) = decision else { panic!("{decision:?}") };
+        group.apply(&changes[0], at(1, changes[0].ver)).unwrap();
+        log.extend(changes);
+    }
+    assert_eq!(group.outline(REGION).named_ms, NOW + 5);
+    let loaded = LoadedConversation { settings: rows(&log), ..LoadedConversation::default() };
+    assert_eq!(loaded.named_ms(), NOW + 5);
+}
+
+#[test]
 fn a_reloaded_group_keeps_its_settings() {
     let mut group = group();
     let mut log = Vec::new();
