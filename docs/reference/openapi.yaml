@@ -5181,7 +5181,7 @@ components:
         actions: {"type": "array", "description": "The actions taken, oldest first. Each action appears at most once.", "items": {"$ref": "#/components/schemas/ReportDecision"}}
         context: {"type": "array", "description": "The preceding messages, oldest first.", "items": {"$ref": "#/components/schemas/MessageCopy"}}
         conversation_id: {"$ref": "#/components/schemas/ConversationId"}
-        erased: {"type": "string", "description": "What has been erased since the report. Its message cannot be released then, and an erased sender cannot be suspended.", "x-extensible-enum": ["sender", "conversation", null]}
+        erased: {"type": "string", "description": "The part that was erased since then. Its message cannot be released then, and an erased sender cannot be suspended.", "x-extensible-enum": ["sender", "conversation", null]}
         field: {"type": "string", "description": "Present if a rule has matched a text that is not a message. `message.body` is then that text, and `seq` is 0 except for a reaction.", "x-extensible-enum": ["group_name", "topic", "display_name", "status_text", "reaction", "username", null]}
         message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent once the report is dismissed, or its evidence has expired or was erased."}
         note: {"type": "string", "description": "The reporter's note."}

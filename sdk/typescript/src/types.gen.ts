@@ -6797,7 +6797,7 @@ export interface components {
             context?: components["schemas"]["MessageCopy"][];
             conversation_id: components["schemas"]["ConversationId"];
             /**
-             * @description What has been erased since the report. Its message cannot be released then, and an erased sender cannot be suspended.
+             * @description The part that was erased since then. Its message cannot be released then, and an erased sender cannot be suspended.
              * @enum {string}
              */
             erased?: "sender" | "conversation" | null;

@@ -169,12 +169,24 @@ struct Erased {
     deleter: Option<Subject>,
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+enum ErasedPart {
+    Sender,
+    Conversation,
+}
+
 /// A report as shown to moderators.
 #[derive(Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReportView {
     report_id: String,
     state: State,
+    /// The part that was erased since then. Its message cannot be released then, and an erased
+    /// sender cannot be suspended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    erased: Option<ErasedPart>,
     #[serde(flatten)]
     report: Report,
     /// `None` once the evidence is deleted.
@@ -251,7 +263,12 @@ impl<'a> Reports<'a> {
 
     async fn view(&self, id: EntryId, row: Row) -> Result<ReportView, Refusal> {
         let (evidence, state) = (self.evidence_of(&row).await?, row.report.state());
-        Ok(ReportView { report_id: id.to_string(), state, report: row.report, evidence })
+        let erased = if row.erased.includes_sender {
+            Some(ErasedPart::Sender)
+        } else {
+            (!row.erased.ids.is_empty()).then_some(ErasedPart::Conversation)
+        };
+        Ok(ReportView { report_id: id.to_string(), state, erased, report: row.report, evidence })
     }
 
     /// Omits the evidence of a dismissed report even before a sweep has deleted it.
