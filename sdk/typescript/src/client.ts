@@ -33,7 +33,7 @@ export class Client {
   constructor(options: Options) {
     const stop = new AbortController();
     const token = guarded(options.token, stop.signal, (claims) =>
-      this.#parts.sends.identify({ claims }),
+      claims ? this.#parts.sends.identify({ claims }) : this.#parts.sends.onNoToken(),
     );
     // A position stays valid when its user's tokens come from another issuer.
     const owner = { ...options.position?.owner, claims: undefined };

@@ -4,7 +4,7 @@
 
 import { validateOperation } from "./core/frames.ts";
 import { type Ack, type Operation, Outbox, type OutboxEntry } from "./core/outbox.ts";
-import { isSameOwner, namesUser, type Owner } from "./core/owner.ts";
+import { idsOf, isSameOwner, isSameUser, namesUser, type Owner } from "./core/owner.ts";
 import type { Emitter } from "./emitter.ts";
 import { type Failure, HearthError } from "./error.ts";
 import type { Settings } from "./options.ts";
@@ -59,6 +59,7 @@ export class Sends {
    */
   readonly #restored: Promise<void>;
   #position = 0;
+  #lacksToken = false;
 
   constructor(settings: Settings, emitter: Emitter) {
     this.#store = settings.store ?? new MemoryStore();
@@ -72,6 +73,13 @@ export class Sends {
   identify(found: Owner): void {
     if (isSameOwner(found, this.#owner) && this.#emitter.state.edge) return;
     this.#emitter.update({ owner: { ...Object.assign(this.#owner, found) } });
+    this.#selectOwn();
+  }
+
+  /** Records that the token source has failed to name a user. */
+  onNoToken(): void {
+    if (this.#lacksToken) return;
+    this.#lacksToken = true;
     this.#selectOwn();
   }
 
@@ -128,27 +136,22 @@ export class Sends {
       this.#position = stored.position;
       const isNew = stored.owner === this.#owner;
       if (isNew) void this.#withStore((store) => store.put(stored));
-      const entry = isNew ? stored : this.#claim(stored);
+      const isOwn = isNew || this.#isOwn(stored);
       const shown = this.outbox.find(stored.id);
-      const changed = entry ? this.outbox.push(entry) : this.outbox.discard(stored.id);
-      if (!entry) this.#others.push(stored);
+      const changed = isOwn ? this.outbox.push(stored) : this.outbox.discard(stored.id);
+      if (!isOwn) this.#others.push(stored);
       if (changed && changed !== shown) this.#emitter.emit({ type: "outbox", entry: changed });
     }
   }
 
-  /** Returns an entry of an earlier run as this client may show it, if at all. */
-  #claim(entry: OutboxEntry): OutboxEntry | undefined {
-    const { user, claims } = entry.owner ?? {};
-    const names = (id: string) => namesUser(this.#store.account, id);
-    // While this client's user is unknown, the name of the store stands for them.
-    const writer = user ?? claims?.split("/").pop();
-    // Once edges have named both users, a new issuer must not hide the entry from its writer.
-    const owner = user && this.#owner.user ? { ...entry.owner, claims: undefined } : entry.owner;
-    if (writer) return (isSameOwner(owner, this.#owner) ?? names(writer)) ? entry : undefined;
-    // Release 0.3.0 has queued the entry, or a client that never obtained a token.
-    if (!this.#owner.user || names(this.#owner.user)) return entry;
-    const error: Failure = { code: "unauthenticated", message: "the entry may be another user's" };
-    return { ...entry, status: "failed", error };
+  /** Returns whether this client may show and send an entry of an earlier run. */
+  #isOwn({ owner }: OutboxEntry): boolean {
+    const { account } = this.#store;
+    // If only one of the two users is known, the name of the store stands for the other.
+    const ids = idsOf(idsOf(owner)[0] ? owner : this.#owner);
+    if (ids[0]) return isSameUser(owner, this.#owner) ?? ids.some((id) => namesUser(account, id));
+    // Neither has a token. An entry of release 0.3.0, which has no `owner`, waits for one.
+    return Boolean(owner && this.#lacksToken);
   }
 
   async #admit(id: string, input: Operation, acked: Deferred<Ack>): Promise<void> {

@@ -15,13 +15,14 @@ const MAY_BE_TOKEN = /^[^\s<{"]+$/;
 
 /**
  * Returns a source for one user. Requests share a recent token or a call, and a failing source is
- * called ever less often. `onOwner` receives the `Owner.claims` of the first token. One with other
- * claims is `unauthenticated`, because the outbox is not that user's.
+ * called ever less often. `onOwner` receives the `Owner.claims` of the first token, and nothing after
+ * each call before it. A token with other claims is `unauthenticated`, because the outbox is not
+ * that user's.
  */
 export function guarded(
   source: TokenSource,
   stop: AbortSignal,
-  onOwner: (claims: string) => void,
+  onOwner: (claims?: string) => void,
 ): TokenSource {
   /** The calls in flight, by whether they must not return a cached token. */
   const calls = new Map<boolean, Promise<string>>();
@@ -36,7 +37,7 @@ export function guarded(
       const token = checked(await withTimeout(TIMEOUT_MS, undefined, async () => source(request)));
       const { iss, tenant, sub, exp = 0 } = claimsOf(token);
       const user = sub && [iss, tenant, sub].join("/");
-      if (user && !owner) onOwner(user);
+      if (!owner) onOwner(user);
       owner ??= user;
       if (user && user !== owner)
         throw new HearthError({ code: "unauthenticated", message: "the token is another user's" });
@@ -46,6 +47,7 @@ export function guarded(
       return token;
     } catch (error) {
       recent = undefined;
+      if (!owner) onOwner();
       pause = sleep(Math.min(PAUSE_MIN_MS * 2 ** failures++, PAUSE_MAX_MS), stop);
       throw error;
     }

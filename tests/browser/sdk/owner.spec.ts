@@ -82,7 +82,7 @@ test("a shared outbox shows and sends each entry only as its owner", async () =>
   expect(lines).toEqual(["bob: Bob's", "ann: one", "ann: two", "ann: three"]);
 });
 
-test("an entry of release 0.3.0 is sent by itself only from a store that names its user", async () => {
+test("an entry of release 0.3.0 is shown and sent only from a store that names its user", async () => {
   const conversation = await createGroup(connect("cat"), ["dan"]);
   for (const [account, user, isSent] of [
     [undefined, "dan", false],
@@ -93,8 +93,11 @@ test("an entry of release 0.3.0 is sent by itself only from a store that names i
     const operation = { conversation, type: "message.send", payload: { body: "old" } } as const;
     await store.put({ ...operation, id: "old", position: 1, queuedAtMs: 1, status: "queued" });
     const client = connect(user, { store });
+    const shown = new Set<string>();
+    client.on("outbox", ({ entry }) => shown.add(entry.id));
     await client.send(conversation, { body: "new" }).acked;
-    expect(client.outbox).toMatchObject(isSent ? [] : [{ id: "old", status: "failed" }]);
+    expect(shown.has("old")).toBe(isSent);
+    await expect.poll(() => store.load()).toHaveLength(isSent ? 0 : 1);
   }
   const { messages } = await connect("cat").conversation(conversation).history();
   expect(messages.map(({ body }) => body)).toEqual(["new", "new", "old", "new"]);

@@ -15,6 +15,16 @@ export function isSameOwner(a: Owner = {}, b: Owner = {}): boolean | undefined {
   return known[0] && known.every((key) => a[key] === b[key]);
 }
 
+/** Like `isSameOwner`, but once an edge has named the user, a new issuer does not lock them out. */
+export function isSameUser(stored: Owner | undefined, current: Owner): boolean | undefined {
+  return isSameOwner(stored?.user && current.user ? { ...stored, claims: "" } : stored, current);
+}
+
+/** Returns the user id and the token's subject, as far as they are known. */
+export function idsOf({ user, claims }: Owner = {}): string[] {
+  return [user, claims?.split("/").pop()].filter((id): id is string => Boolean(id));
+}
+
 /** Returns whether a store's `account` has this user id as a word, plain or percent-encoded. */
 export function namesUser(account: string | undefined, user: string): boolean {
   const words = (text: string) => `/${text}/`.replace(/[ -/:@_|]/g, "/");

@@ -1,6 +1,6 @@
 /** Performs the core's I/O. `Host` in crates/clients/e2ee defines each call. */
 
-import { isSameOwner } from "../core/owner.ts";
+import { isSameUser } from "../core/owner.ts";
 import { HearthError, type Owner } from "../index.ts";
 import { sleep } from "../waiting.ts";
 import { partName } from "./backup.ts";
@@ -86,9 +86,7 @@ export async function identify(environment: Environment): Promise<string> {
 /** Throws if the key store is another user's than the client, and otherwise records its owner. */
 export async function checkOwner({ owner, keyOwner, keys }: Environment): Promise<void> {
   const current = owner?.() ?? {};
-  // Once an edge has named the user, a new issuer must not lock them out of their keys.
-  const decisive = current.user ? { ...current, claims: undefined } : current;
-  if (isSameOwner(keyOwner, decisive) === false)
+  if (isSameUser(keyOwner, current) === false)
     throw new HearthError({ code: "unauthenticated", message: "the key store is another user's" });
   if (!current.user || (keyOwner.tenant && keyOwner.claims === current.claims)) return;
   await keys.write(new Map([[OWNER, JSON.stringify(Object.assign(keyOwner, current))]]));
