@@ -242,7 +242,6 @@ class HearthChat extends HTMLElement {
       ),
       isVisible: this.#isInViewport && isRendered,
       isFocused: document.hasFocus(),
-      relays: true,
     };
     const encoded = JSON.stringify(state);
     if (encoded !== this.#sentState) this.#post({ type: "state", state });

@@ -4,7 +4,7 @@
 
 import { MemoryStore } from "@hearth/client";
 import type { TabMessage } from "../connection/messages.ts";
-import { host, postToHost } from "./host.ts";
+import { postToHost } from "./host.ts";
 
 export const frames = {
   onmessage: null as ((event: { data: TabMessage }) => void) | null,
@@ -23,8 +23,7 @@ export const frames = {
   },
 
   requestLead(steal: boolean): void {
-    if (host.value?.relays) postToHost({ type: "lead", steal });
-    else frames.onLeader(true);
+    postToHost({ type: "lead", steal });
   },
 };
 

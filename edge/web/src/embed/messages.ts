@@ -16,8 +16,6 @@ export interface HostState {
   isVisible: boolean;
   /** Whether the host's window has the focus. */
   isFocused: boolean;
-  /** Whether the element supports `join`, `relay` and `lead`. */
-  relays?: boolean;
 }
 
 export type ToFrame =
