@@ -94,6 +94,17 @@ test("a link to a group keeps the target that its author meant", async ({ chat, 
   await expectTargets(general, plans, choir, namesake);
   const history = await bob.get("/v1/conversations/{id}/messages", { path: { id: general } });
   expect(JSON.stringify(history), "a private group's ID").not.toContain(plans);
+
+  // Groups that are older than the script's messages take the names in them.
+  const rename = (id: string, name: string) =>
+    ann.patch("/v1/groups/{id}", { path: { id }, body: { name } });
+  await post("Soon there is #stage");
+  await rename(choir, "stage");
+  await rename(plans, "choir");
+  await create("later", "open");
+  await post("Now there is a real #stage");
+  await tab.page.reload();
+  await expectTargets(general, plans, namesake, choir);
 });
 
 test("by default only replies, mentions and direct messages alert", async ({ chat, team }) => {

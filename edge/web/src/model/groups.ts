@@ -29,8 +29,8 @@ const LINKS_MAX = 6;
 const ID_END_CHARS = 12;
 
 const openGroups = signal<GroupEntry[] | undefined>(undefined);
-/** When the first message of each private group was sent. It is infinite until that is known. */
-const firstSentMs = signal<Record<string, number>>({});
+/** When a group got a name, by its id followed by that name. It is infinite until that is known. */
+const namedMs = signal<Record<string, number>>({});
 let readAt = -Infinity;
 let newestSentMs = 0;
 const readSoon = coalesce(2_000, () => inBackground(readOpenGroups()));
@@ -91,9 +91,8 @@ export function targetOf(name: string, meta: unknown, sentMs: number): string | 
   if (meant?.open) return meant.id;
   if (meant) return knownGroups().find(({ id }) => id.slice(-ID_END_CHARS) === meant.id)?.id;
   if (recordIn(meta) || (hasDirectory.value && !openGroups.value)) return undefined;
-  const [only, other] = rivals(name, knownGroups()).filter(
-    ({ id, open }) => open || isOlderThan(id, sentMs),
-  );
+  const earlier = named(name, knownGroups()).filter((it) => timeOfName(it) <= sentMs);
+  const [only, other] = rivals(name, earlier);
   return other ? undefined : only?.id;
 }
 
@@ -115,19 +114,19 @@ function rivals(name: string | undefined, groups: GroupLink[]): GroupLink[] {
   return all.some(({ id }) => isDefault(id)) ? all.filter(({ id }) => isDefault(id)) : all;
 }
 
-/** Returns whether one of the user's groups is known to have existed at that time. */
-function isOlderThan(id: string, sentMs: number): boolean {
-  if ((inbox.row(id)?.last_ts_ms ?? Infinity) <= sentMs) return true;
+function timeOfName({ id, name }: GroupLink): number {
+  const listed = openGroups.value?.find((it) => it.conversation_id === id && it.name === name);
+  if (listed) return listed.named_ms;
   // The request would reveal part of an encrypted message.
-  if (!(id in firstSentMs.value) && !isEncrypted(openId() ?? "")) inBackground(readFirst(id));
-  return (firstSentMs.value[id] ?? Infinity) <= sentMs;
+  if (!(id + name in namedMs.value) && !isEncrypted(openId() ?? ""))
+    inBackground(readTimeOfName(id, name));
+  return namedMs.value[id + name] ?? Infinity;
 }
 
-async function readFirst(id: string): Promise<void> {
-  firstSentMs.value[id] = Infinity;
-  const request = { path: { id }, query: { after: 0, limit: 1 } };
-  const [first] = (await http.get("/v1/conversations/{id}/messages", request)).messages;
-  if (first) firstSentMs.value = { ...firstSentMs.value, [id]: first.ts_ms };
+async function readTimeOfName(id: string, name: string): Promise<void> {
+  namedMs.value[id + name] = Infinity;
+  const group = await http.get("/v1/groups/{id}", { path: { id } });
+  namedMs.value = { ...namedMs.value, [id + group.name]: group.named_ms ?? Infinity };
 }
 
 /** Lists all of them, because a query would reveal part of an encrypted message. */
