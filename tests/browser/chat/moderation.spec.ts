@@ -47,6 +47,32 @@ test("a report reaches a moderator, who deletes, suspends with a reason, and rei
   await expect.poll(() => user.history(id)).toContain("Sorry");
 });
 
+test("an erased sender cannot be suspended", async ({ chat }) => {
+  const [user, other] = [chat.user("witness"), chat.user("vanished")];
+  const conversation_id = await other.createGroup("Alley", [user]);
+  const seq = await other.post(conversation_id, "You saw nothing");
+  await other.http.patch("/v1/users/me", { body: { display_name: "Vera Vanished" } });
+  await user.http.post("/v1/reports", { body: { conversation_id, seq, reason: "spam" } });
+  const tab = await chat.signIn(chat.user("sheriff"), undefined, { admin: true });
+  await tab.administer("Erasures");
+  await tab.press("Erase a person or group");
+  await tab.pick("Find people", "Vera Vanished");
+  await tab.page.getByLabel("to confirm").fill("delete");
+  await tab.press("Erase permanently");
+  await tab.administer("Reports");
+  const report = tab.main.locator(".entry", { hasText: "You saw nothing" });
+  await expect(async () => {
+    await tab.page.reload();
+    await report.waitFor();
+    expect(await report.getByRole("button").allTextContents()).toEqual([
+      "Dismiss",
+      "Delete message",
+    ]);
+  }).toPass();
+  await report.getByRole("button", { name: "Dismiss" }).click();
+  await tab.press("Confirm");
+});
+
 test("a moderator who is not an admin sees that a report is waiting", async ({ chat }) => {
   const [user, other] = [chat.user("upset"), chat.user("boor")];
   const conversation_id = await other.createGroup("Inn", [user]);

@@ -155,12 +155,13 @@ function Decision({
   const [action, setAction] = useState<ResolveReport["action"]>();
   const outcome = report.verdict === "hold" && !report.field ? "release" : "delete_message";
   const lacksEvidence = !report.message && (outcome === "release" || report.field);
-  const maySuspend = ![me, APP, ERASED].includes(report.sender);
+  const isImpossible = lacksEvidence || (outcome === "release" && report.erased);
+  const maySuspend = ![me, APP, ERASED].includes(report.sender) && report.erased !== "sender";
   const available = (["dismiss", outcome, "suspend_user"] as const).filter((name) =>
     name === "dismiss"
       ? report.state === "open"
       : !report.actions.some((done) => done.action === name) &&
-        (name === outcome ? !lacksEvidence : maySuspend),
+        (name === outcome ? !isImpossible : maySuspend),
   );
   return (
     <>
