@@ -69,6 +69,47 @@ for (const encryption of [undefined, "mls"] as const) {
   });
 }
 
+test("another tab's text does not overtake a file", async ({ chat }) => {
+  const user = chat.user("juggler");
+  const id = await user.createGroup("Ring", []);
+  const first = await chat.signIn(user, id);
+  const second = await openTab(first);
+  let release = () => {};
+  const isReleased = new Promise<void>((resolve) => {
+    release = resolve;
+  });
+  await first.page.route("**/v1/media**", (route) => isReleased.then(() => route.continue()));
+  await attach(first, "act.txt");
+  await first.sendMessage("One");
+  await expect(second.connection).toContainText("1 message waits");
+  await second.sendMessage("Two");
+  await expect(first.connection).toContainText("2 messages wait");
+  await first.sendMessage("Three");
+  release();
+  await expect.poll(() => user.history(id)).toEqual(["One", "Two", "Three"]);
+});
+
+test("a link leads to the drafts in a group from which the user was removed", async ({ chat }) => {
+  const [user, owner] = [chat.user("lodger"), chat.user("landlord")];
+  const id = await owner.createGroup("Attic", [user]);
+  await owner.post(id, "Rent is due");
+  const tab = await chat.signIn(user, id);
+  const { page } = tab;
+  await tab.composer.fill("About the roof");
+  await tab.messageAction("Rent is due", "Reply in thread");
+  await page.getByRole("textbox", { name: "Reply in thread" }).fill("Next week");
+  await page.getByRole("link", { name: "Hearth" }).click();
+  await owner.http.post("/v1/groups/{id}/members", { path: { id }, body: { remove: [user.id] } });
+  const link = page.getByRole("link", { name: "Draft", exact: true });
+  await expect(link).toBeVisible();
+  await page.reload();
+  await link.click();
+  await expect(page.locator(".failure")).toHaveText([/About the roof/, /Next week/]);
+  for (const _ of [1, 2]) await tab.button("Discard").first().click();
+  await page.getByRole("link", { name: "Hearth" }).click();
+  await expect(link).toHaveCount(0);
+});
+
 test("what cannot be sent stays in reach, and does not hold up a sign-out", async ({ chat }) => {
   const [user, owner] = [chat.user("stuck"), chat.user("porter")];
   const id = await owner.createGroup("Lodge", [user]);

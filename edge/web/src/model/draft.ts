@@ -9,11 +9,11 @@ import {
 } from "@hearth/client";
 import { computed, type Signal, signal } from "@preact/signals";
 import { isSigningOut, online, scoped, tabs } from "../connection/session.ts";
-import { readStored, writeStored } from "../storage/local.ts";
+import { keysUnder, readStored, writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import { isWordPart } from "../text/markdown/tokens.ts";
 import { bodyNames, ERASED, encodeMentions, type Names, renameMentions } from "../text/mentions.ts";
-import { chat } from "./chat.ts";
+import { chat, inbox } from "./chat.ts";
 import { type GroupLink, linksIn, withLinks } from "./groups.ts";
 import { type Held, heldElsewhere, saveHeld } from "./held.ts";
 import { mentionName, typedNames } from "./mentions.ts";
@@ -45,16 +45,19 @@ const PENDING_MAX = 50;
 const NAMES_MAX = 256;
 
 /** Drafts outlive their view, so that uploads continue. */
-const drafts = new Map<string, Draft>();
+const drafts = signal(new Map<string, Draft>());
 const draftsWithFiles = signal(new Set<Draft>());
 const held = computed(() => [...draftsWithFiles.value].flatMap((draft) => draft.pending.value));
-export const heldCount = computed(() => held.value.length + heldElsewhere.value);
+export const heldCount = computed(() => held.value.length + heldElsewhere.value.length);
 
 // Nothing is uploaded while the page is closed, and files that were not submitted are lost.
 addEventListener("beforeunload", (event) => {
   if (draftsWithFiles.value.size > 0 && !isSigningOut.value) event.preventDefault();
 });
-addEventListener("storage", (event) => drafts.get(event.key ?? "")?.onStorage());
+addEventListener("storage", (event) => drafts.value.get(event.key ?? "")?.onStorage());
+heldElsewhere.subscribe(() => {
+  for (const draft of draftsWithFiles.value) toastOnError(draft.sendPending());
+});
 online.subscribe((isOnline) => {
   if (!isOnline) return;
   for (const upload of held.value.flatMap(({ uploads }) => uploads))
@@ -76,18 +79,36 @@ export function withUnsent(): string[] {
 
 export function draftOf(conversation: string, thread?: number): Draft {
   const key = keyOf(conversation, thread);
-  const draft = drafts.get(key) ?? new Draft(conversation, thread);
-  drafts.set(key, draft);
+  const known = drafts.peek().get(key);
+  const draft = known ?? new Draft(conversation, thread);
+  if (!known) drafts.value = new Map(drafts.peek()).set(key, draft);
   return draft;
 }
 
-/** Returns the draft of a conversation, and those of its threads that this tab has used. */
-export function draftsIn(conversation: string): Draft[] {
-  const all = new Set([draftOf(conversation), ...draftsWithFiles.value, ...drafts.values()]);
-  return [...all].filter((draft) => draft.conversation === conversation);
+/** Loads the drafts that an earlier page has saved. */
+export function loadDrafts(): void {
+  for (const key of keysUnder(scoped("draft/"))) {
+    const [conversation = "", thread] = key.split("/").slice(-2);
+    draftOf(conversation, Number(thread) || undefined);
+  }
 }
 
-/** Sends the messages that a closed tab has left, ahead of this tab's. */
+/** Returns the conversations that have a draft, but no row in the inbox that would lead to it. */
+export function withStrayDraft(): string[] {
+  return [...drafts.value.values()]
+    .filter((it) => inbox.isLoaded.value && !inbox.row(it.conversation) && !it.isEmpty)
+    .map(({ conversation }) => conversation);
+}
+
+/** Returns the drafts of a conversation and its threads. */
+export function draftsIn(conversation: string): Draft[] {
+  const main = draftOf(conversation);
+  return [...new Set([main, ...drafts.value.values()])].filter(
+    (draft) => draft.conversation === conversation,
+  );
+}
+
+/** Sends the messages that a closed tab has left. */
 export function adopt(messages: Held<UploadSource>[]): void {
   const byDraft = Map.groupBy(messages, (it) => draftOf(it.conversation, it.payload.thread));
   for (const [draft, own] of byDraft) draft.resume(own);
@@ -191,7 +212,8 @@ export class Draft {
 
   resume(messages: Held<UploadSource>[]): void {
     const resumed = messages.map((it) => ({ ...it, uploads: it.uploads.map(this.upload, this) }));
-    this.setFiles(this.uploads.value, [...resumed, ...this.pending.value]);
+    const all = [...resumed, ...this.pending.value].sort((a, b) => a.position - b.position);
+    this.setFiles(this.uploads.value, all);
     toastOnError(this.sendPending());
   }
 
@@ -222,13 +244,19 @@ export class Draft {
     await this.sendPending();
   }
 
+  /** Sends the first waiting message, unless another tab has an earlier one. */
+  async sendPending(): Promise<void> {
+    const [first] = this.pending.value;
+    if (first?.position === Math.min(...this.positions())) await this.sendNow(first);
+  }
+
   /** Submits the draft. `users` are the users that the text may mention. */
   async submit(users: string[]): Promise<void> {
     const sent = this.content.value;
     // An edit replaces the whole message, so it cannot be sent in parts. The new text stays in the
     // field.
     if (sent.editing && this.submitted) return;
-    const mustWait = this.uploads.value.length + this.pending.value.length > 0;
+    const mustWait = this.uploads.value.length + this.positions().length > 0;
     if (!sent.editing && !this.submitted && mustWait) return this.sendAfterUploads(users);
     const sentText = stripPrefix(this.submitted, sent.text);
     if (!sentText.trim() && !sent.editing?.hasFiles) return;
@@ -285,7 +313,8 @@ export class Draft {
   private async sendAfterUploads(users: string[]): Promise<void> {
     if (this.pending.value.length >= PENDING_MAX) throw new Error(t.errors.outbox_full);
     const { conversation, payload } = this.operation(this.content.value.text.trimEnd(), users);
-    const pending = { id: newMessageId(), conversation, payload, uploads: this.uploads.value };
+    const [id, position] = [newMessageId(), Math.max(0, ...this.positions()) + 1];
+    const pending = { id, conversation, payload, uploads: this.uploads.value, position };
     this.setFiles([], [...this.pending.value, pending]);
     this.set({ text: "" });
     this.forgetNames();
@@ -293,9 +322,11 @@ export class Draft {
     await this.sendPending();
   }
 
-  private async sendPending(): Promise<void> {
-    const [first] = this.pending.value;
-    if (first) await this.sendNow(first);
+  /** Returns those of the waiting messages of this conversation or thread, in all tabs. */
+  private positions(): number[] {
+    return [...this.pending.value, ...heldElsewhere.value]
+      .filter((it) => it.conversation === this.conversation && it.payload.thread === this.thread)
+      .map(({ position }) => position);
   }
 
   private restorePending(pending: Held): void {

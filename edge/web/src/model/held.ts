@@ -5,7 +5,7 @@ import { type AttachmentPayload, type MessageContent, newMessageId } from "@hear
 import { signal } from "@preact/signals";
 import { scoped } from "../connection/session.ts";
 import { Database } from "../storage/database.ts";
-import { readStored, writeStored } from "../storage/local.ts";
+import { keysUnder, readStored, writeStored } from "../storage/local.ts";
 import type { Upload, UploadSource } from "./upload.ts";
 
 /** A submitted message that waits for its uploads or for an earlier message. */
@@ -15,6 +15,8 @@ export interface Held<File = Upload> {
   conversation: string;
   payload: MessageContent;
   uploads: File[];
+  /** Orders the messages of all tabs. */
+  position: number;
   /** Set while the outbox stores the message. */
   isLeaving?: boolean;
 }
@@ -28,8 +30,8 @@ interface StoredUpload {
 const PREFIX = "held/";
 const OWN = PREFIX + newMessageId();
 
-/** The number of messages that other tabs hold. */
-export const heldElsewhere = signal(0);
+/** The messages that other tabs hold. */
+export const heldElsewhere = signal<Held<unknown>[]>([]);
 
 let database: Database | undefined;
 const files = () => (database ??= new Database(scoped("files")));
@@ -66,10 +68,8 @@ export function watchClosedTabs(adopt: (messages: Held<UploadSource>[]) => void)
     await new Promise(() => {});
   };
   const scan = () => {
-    const lists = Object.keys(localStorage).filter(
-      (key) => key.startsWith(scoped(PREFIX)) && key !== scoped(OWN),
-    );
-    heldElsewhere.value = lists.flatMap(read).length;
+    const lists = keysUnder(scoped(PREFIX)).filter((key) => key !== scoped(OWN));
+    heldElsewhere.value = lists.flatMap(read);
     for (const list of lists) {
       if (!requested.has(list)) void navigator.locks.request(list, () => takeOver(list));
       requested.add(list);

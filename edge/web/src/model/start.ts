@@ -10,7 +10,7 @@ import { writeStored } from "../storage/local.ts";
 import { t } from "../text/language.ts";
 import { chat, openChat } from "./chat.ts";
 import * as deletion from "./deletion.ts";
-import { adopt } from "./draft.ts";
+import { adopt, loadDrafts } from "./draft.ts";
 import { devicesVersion, loadEncryption } from "./encryption.ts";
 import { watchClosedTabs } from "./held.ts";
 import * as keys from "./keys.ts";
@@ -42,6 +42,7 @@ export async function start(account: Account): Promise<void> {
   push.start();
   notices.start();
   roles.start();
+  loadDrafts();
   if (!isEmbedded) watchClosedTabs(adopt);
   refresh();
 }

@@ -29,6 +29,15 @@ export function readStored<T>(key: string, area: Area = "localStorage"): T | und
   }
 }
 
+export function keysUnder(prefix: string): string[] {
+  try {
+    const all = isEmbedded ? [...memory.keys()] : Object.keys(localStorage);
+    return all.filter((key) => key.startsWith(prefix));
+  } catch {
+    return [];
+  }
+}
+
 /** Stores a value. `undefined` removes the key. */
 export function writeStored(key: string, value: unknown, area: Area = "localStorage"): void {
   try {

@@ -8,7 +8,7 @@ import { onlyConversation } from "../embed/host.ts";
 import { signInExpired } from "../identity/account.ts";
 import { isSingleRegion } from "../identity/config.ts";
 import { inbox } from "../model/chat.ts";
-import { heldCount, withUnsent } from "../model/draft.ts";
+import { heldCount, withStrayDraft, withUnsent } from "../model/draft.ts";
 import { toastOnError } from "../model/notices.ts";
 import { isHomeDown, pendingCount } from "../model/outbox.ts";
 import { restoreNotice } from "../model/restore.ts";
@@ -28,10 +28,10 @@ export function ConnectionLine() {
   const waiting = pendingCount.value + heldCount.value;
   const delayed = useSustained(waiting > 0);
   // The inbox marks the conversations that it shows.
-  const unsent = withUnsent().find(
-    (id) =>
-      (inbox.row(id)?.settings.archived ?? true) && id !== openId() && !onlyConversation.value,
-  );
+  const isHidden = (id: string) =>
+    (inbox.row(id)?.settings.archived ?? true) && id !== openId() && !onlyConversation.value;
+  const failed = withUnsent().find(isHidden);
+  const unsent = failed ?? withStrayDraft().find(isHidden);
   const healthy = region && !degraded;
   const isCalm = healthy && !delayed && !unsent && !storeFailed && !storageFailed.value;
   const { issuer } = account;
@@ -50,7 +50,7 @@ export function ConnectionLine() {
       {healthy && edge && !isSingleRegion() && <bdi class="wide-only">{new URL(edge).host}</bdi>}
       {unsent && (
         <a class="chip" href={paths.conversation(unsent)}>
-          {t.notSent}
+          {failed ? t.notSent : t.draft}
         </a>
       )}
       {signInExpired.value && issuer && (
