@@ -252,10 +252,10 @@ impl Scrub {
     /// their thread.
     #[must_use]
     pub fn annotated(&self, page: &Page) -> Vec<RequiredMessage> {
-        let seqs = page
-            .entries
-            .iter()
-            .filter_map(|entry| self.reacted_seq(entry).or_else(|| self.recounted_seq(entry)));
+        let seqs = page.entries.iter().filter_map(|entry| {
+            let reacted = self.reacted_seq(entry).or_else(|| self.recounted_seq(entry));
+            reacted.or_else(|| self.followed_root(entry))
+        });
         let roots = self
             .reachable_rows(page)
             .filter_map(|row| self.thread_to_check(row).or_else(|| self.root_to_check(row)));
@@ -275,6 +275,14 @@ impl Scrub {
         let ChangeContent::Change(change) = &entry.content else { return None };
         let Event::Reacted(reacted) = &change.event else { return None };
         (reacted.active && Some(&reacted.by) == self.user()).then_some(reacted.seq)
+    }
+
+    /// If this change follows a thread that may have expired completely, returns the root.
+    fn followed_root(&self, entry: &ChangeEntry) -> Option<u64> {
+        let ScrubTarget::Superseded { .. } = self.target else { return None };
+        let ChangeContent::Change(change) = &entry.content else { return None };
+        let Event::Followed(followed) = &change.event else { return None };
+        (followed.root < self.cursor.first_seq).then_some(followed.root)
     }
 
     pub(crate) fn user(&self) -> Option<&UserId> {

@@ -50,7 +50,7 @@ pub struct FollowerRow {
     pub conversation: ConversationId,
     pub root: u64,
     pub user: UserId,
-    /// The row expires when this message and the whole thread have expired.
+    /// The message that wrote the row, or the next one after a follow.
     pub seq: u64,
     /// Whether the next reply makes the user follow, if their stream has recorded no choice.
     pub is_participant: bool,

@@ -117,7 +117,9 @@ impl Plan<'_> {
             }
             Event::Revised(revised) if revised.message.seq < first_seq => return blank(),
             // The scrub of the next expiry starts at `from_seq`, which is after this change.
-            Event::Followed(followed) if followed.from_seq <= first_seq => {
+            Event::Followed(followed)
+                if followed.from_seq <= first_seq || self.has_thread_expired(followed.root) =>
+            {
                 self.touch(followed.root);
                 return blank();
             }

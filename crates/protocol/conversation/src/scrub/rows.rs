@@ -29,9 +29,8 @@ impl Scrub {
     /// If this row is a follower whose thread may have expired completely, returns the root.
     pub(super) fn thread_to_check(&self, row: &StampedRow) -> Option<u64> {
         let ScrubTarget::Superseded { .. } = self.target else { return None };
-        let FollowerRow { root, seq, .. } = row.read::<FollowerRow>()?;
-        let first_seq = self.cursor.first_seq;
-        (root < first_seq && seq <= first_seq).then_some(root)
+        let FollowerRow { root, .. } = row.read::<FollowerRow>()?;
+        (root < self.cursor.first_seq).then_some(root)
     }
 
     /// If this row is a follower whom only the root has mentioned, and the root may have been
@@ -224,12 +223,18 @@ impl Plan<'_> {
         }
     }
 
+    /// Returns whether the root and all replies have expired. The page must have the root.
+    pub(super) fn has_thread_expired(&self, root: u64) -> bool {
+        let first_seq = self.cursor.first_seq;
+        root < first_seq
+            && self.page.annotated.get(&root).is_some_and(|it| it.last_reply_seq < first_seq)
+    }
+
     fn remove_ended_follower(&mut self, row: &StampedRow) {
         let Some(FollowerRow { user, root: root_seq, .. }) = row.read::<FollowerRow>() else {
             return;
         };
-        let root = self.scrub.thread_to_check(row).and_then(|seq| self.page.annotated.get(&seq));
-        let has_expired = root.is_some_and(|root| root.last_reply_seq < self.cursor.first_seq);
+        let has_expired = self.has_thread_expired(root_seq);
         // A reply has made the mentioned users follow the thread, which outlives its root.
         let mentioning = self.scrub.root_to_check(row).and_then(|it| self.page.annotated.get(&it));
         let is_withdrawn = mentioning.is_some_and(|root| {

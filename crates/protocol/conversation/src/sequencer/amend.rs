@@ -57,6 +57,9 @@ impl Conversation {
                 Amendment::Edit(_) | Amendment::Delete => (*seq, None),
                 Amendment::React { .. } => (*seq, Some(&actor.user)),
             },
+            UserCommand::Follow { root } => {
+                return self.missing_root(*root).filter(|_| *root < self.first_seq);
+            }
             UserCommand::Pin { seq, .. } => (*seq, None),
             UserCommand::RemoveReactions { seq, of, .. } => match of {
                 Reactors::User(user) => (*seq, Some(user)),
@@ -79,7 +82,6 @@ impl Conversation {
             | UserCommand::ChangeProfile(_)
             | UserCommand::Block { .. }
             | UserCommand::Mls(_)
-            | UserCommand::Follow { .. }
             | UserCommand::Stream { .. }
             | UserCommand::Configure { .. }
             | UserCommand::ChangeThread { .. } => return None,

@@ -18,7 +18,9 @@ impl Conversation {
         root: u64,
     ) -> Result<Decision, Refusal> {
         check_not_app(&actor.user)?;
-        if !(1..=self.head_seq).contains(&root) {
+        // No scrub would follow that removes the record of a thread that has already expired.
+        let last_seq = self.targets.get(root).map_or(0, |it| it.last_reply_seq).max(root);
+        if !(1..=self.head_seq).contains(&root) || last_seq < self.first_seq {
             return Err(Refusal::new(ErrorCode::NotFound, "no such message"));
         }
         let followed = Followed {

@@ -120,6 +120,21 @@ fn a_deleted_or_edited_root_leaves_no_row_of_a_user_whom_it_only_mentioned() {
 }
 
 #[test]
+fn a_late_follow_expires_with_its_thread_and_cannot_be_repeated() {
+    let mut shard = group();
+    for thread in [None, Some(1), None, None] {
+        send(&mut shard, "ann", thread, &[]);
+    }
+    for (first_seq, count) in [(1, 1), (2, 2), (3, 0)] {
+        expire(&mut shard, first_seq);
+        shard.try_run("eve", UserCommand::Follow { root: 1 });
+        let follows = events(&shard).into_iter().filter(|it| matches!(it, Event::Followed(_)));
+        assert_eq!(follows.count(), count, "from {first_seq}");
+        assert_eq!(shard.rows.find("eve").contains(&Kind::Follower), count > 0);
+    }
+}
+
+#[test]
 fn a_thread_stays_until_its_last_reply_has_expired() {
     let mut shard = group();
     for (by, thread) in [("eve", None), ("ann", Some(1)), ("ann", Some(1))] {
