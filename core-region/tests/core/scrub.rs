@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consumer::rebuild::Rebuild;
+use conversation::dedupe::DedupeEntry;
 use conversation::log::LogFrame;
-use conversation::projection::{HandshakeRow, Kind, StampedRow, project};
+use conversation::projection::{DedupeRow, HandshakeRow, Kind, StampedRow, project};
 use conversation::rebuild::Gap;
 use conversation::scrub::RowQuery;
 use conversation::sequencer::Conversation;
@@ -19,7 +20,7 @@ use wire::command::{
 };
 use wire::signal::Signal;
 use wire::stream::ToOwner;
-use wire::{ConversationId, Durability, ErrorCode, RegionId, ShardId, Slot};
+use wire::{ConversationId, Durability, Epoch, ErrorCode, Position, RegionId, ShardId, Slot};
 
 use super::amendments::{amend, react};
 use super::edge::{Edge, actor, newest, send, user};
@@ -410,4 +411,23 @@ async fn an_erased_group_keeps_no_dedupe_row_of_a_stranded_request() {
     harness.simulated().repair(HOME);
     assert!(job.run(300).await);
     assert_eq!(traces(&harness, id).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erased_group_loses_the_dedupe_row_of_a_request_that_left_nothing_else() {
+    let (mut harness, _edge, _, id) = setup_group("demo", Durability::MultiRegion).await;
+    let (store, mut job) = (harness.store(HOME), Job::new(&mut harness, "demo", id));
+    let (at, epoch) = (Position::default(), Epoch(1));
+    let entry = DedupeEntry { seq: 4, epoch, ts_ms: 0, fingerprint: 1, at, ver: 5 };
+    let (sender, client_msg_id) = (user("outsider"), "lost".parse().unwrap());
+    let lost = DedupeRow { conversation: id, sender, client_msg_id, entry };
+    let row = StampedRow::new(&lost, Position { epoch, ..at });
+    store.project(id.shard, vec![row]).await.unwrap();
+    let read = async || store.dedupe(id, &lost.sender, &lost.client_msg_id).await.unwrap();
+    assert_eq!(read().await, Some(entry));
+    job.target = ScrubTarget::Everything;
+    job.worker.request(&actor("demo", "erased:"), id, MeshCommand::Close).await.unwrap();
+    assert!(job.run(300).await);
+    settle().await;
+    assert_eq!(read().await, None);
 }

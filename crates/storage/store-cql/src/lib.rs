@@ -58,6 +58,7 @@ mod handle;
 mod issue;
 mod key_record;
 mod lease;
+mod lost_sends;
 mod outages;
 mod purge;
 mod refused;

@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use store::contract::{Purge, PurgeOutcome, SettledLog, Store as _, StoreError};
 use wire::limits::SLOTS_PER_CHUNK;
-use wire::{Epoch, Position, RegionId, ShardId, Slot};
+use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot};
 
 use super::ScyllaOptions;
 use super::handle::{DELETED, Handle, TRIMMED, shard_key};
@@ -69,7 +69,15 @@ impl Handle {
             commands: commands(options, request, is_scylladb),
             ..Default::default()
         };
+        // Only a failover loses requests, and only those of single-region conversations.
+        let mut shards = request.logs.iter().map(|log| log.shard);
+        let forking = shards.find(|it| request.has_erasures && it.durability == Durability::Region);
         for &region in options.zone(request.zone).unwrap_or_default() {
+            if let Some(like) = forking
+                && let Err(error) = Box::pin(self.remove_lost_sends(like, region)).await
+            {
+                outcome.failed.insert(region, error.to_string());
+            }
             for log in &request.logs {
                 if let Err(error) = self.delete_void_rows(log, region).await {
                     outcome.failed.insert(region, error.to_string());

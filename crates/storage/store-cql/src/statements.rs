@@ -53,6 +53,8 @@ pub(super) struct Statements {
     pub(super) row_of_sender: PreparedStatement,
     /// Selects the conversations of a token range.
     pub(super) scan: PreparedStatement,
+    /// Selects the keys and write timestamps of a token range of [`Statements::by_sender`].
+    pub(super) scan_of_sends: PreparedStatement,
 }
 
 /// The statements for the projection rows of one partition layout.
@@ -164,6 +166,15 @@ impl Statements {
             row_of_sender: get("row_by_sender", "sender, part, writetime(value), value", PLACES_OF_SEND)
                 .await?,
             scan: prepare(token_scan("DISTINCT conv", &format!("{z}.row_by_conversation"), "conv")).await?,
+            scan_of_sends: paged(
+                token_scan(
+                    "conv, sender, part, key, writetime(value)",
+                    &format!("{z}.row_by_sender"),
+                    "conv, sender, part",
+                ),
+                SMALL_ROWS,
+            )
+            .await?,
         })
     }
 }

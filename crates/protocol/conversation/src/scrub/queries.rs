@@ -26,6 +26,8 @@ pub enum RowQuery {
     Changes { id: ConversationId, from_ver: u64 },
     /// The dedupe rows of a user, without their values, if the store can list them.
     Sends(ConversationId, UserId),
+    /// The same for all users. A store that cannot list them removes them in its purges instead.
+    AllSends(ConversationId),
 }
 
 impl RowQuery {
@@ -134,6 +136,9 @@ impl Scrub {
     fn content_queries(&self) -> impl Iterator<Item = RowQuery> {
         let fixed = Kind::ALL.into_iter().flat_map(|kind| self.fixed_queries(kind));
         let sends = self.user().map(|user| RowQuery::Sends(self.id, user.clone()));
+        // No change leads to the row of a request that a failover or the store has lost.
+        let is_everything = self.target == ScrubTarget::Everything;
+        let sends = sends.or(is_everything.then_some(RowQuery::AllSends(self.id)));
         let margin = self.margin();
         let seqs = match self.target {
             ScrubTarget::Contributions(_) => None,

@@ -153,6 +153,7 @@ impl<'a> Run<'a> {
         let mut request = Purge::new(zone, logs, has_all_logs, unix_ms());
         let clock = Box::pin(Clock::read(&*shared.context.store, self.zone)).await;
         request.expiry_ms = clock.map_or(0, |clock| clock.earliest_ms());
+        request.has_erasures = hidden.iter().any(|(_, batch)| !batch.ids.is_empty());
         match shared.context.store.purge(&request).await {
             Ok(outcome) => {
                 self.clean.retain(|region| outcome.purged.contains(region));

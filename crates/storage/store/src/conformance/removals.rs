@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use conversation::projection::{ClusteringKey, Kind, Partition, ReplyRow, RowId, StampedRow};
+use conversation::scrub::RowQuery;
+use wire::change::{Closed, Event};
 use wire::{ClientMsgId, ConversationKind, Durability, Epoch, Slot};
 
 use super::projections::{change, message, put, user};
@@ -13,6 +15,26 @@ pub(super) async fn cases(fixture: &Fixture<'_>) {
     removed_rows_do_not_count_towards_a_limit(fixture).await;
     a_row_is_removed_at_the_stamp_with_which_it_was_read(fixture).await;
     a_purge_drops_void_frames_and_keeps_live_data(fixture).await;
+    Box::pin(the_lost_sends_of_an_erased_conversation_are_listed_or_purged(fixture)).await;
+}
+
+async fn the_lost_sends_of_an_erased_conversation_are_listed_or_purged(fixture: &Fixture<'_>) {
+    let (store, shard) = (fixture.store(1), fixture.shard(Durability::Region));
+    let [erased, kept] = [1, 2].map(|n| conversation(shard, n, ConversationKind::Group));
+    let closed = Event::Closed(Closed { tenant: "demo".parse().expect("valid id") });
+    let send = |id| change(id, 1, message(1, "ann", "hello"));
+    put(&*store, shard, 1, 0, vec![send(erased), send(kept), change(erased, 2, closed)]).await;
+    let listed = store.raw_rows(&RowQuery::AllSends(erased)).await.expect("readable");
+    let removals = listed.into_iter().map(|row| StampedRow::removal(row.id, at(1, 1)));
+    store.project(shard, removals.collect()).await.expect("projected");
+    let starts = [(Epoch(1), Slot(0))].into_iter().collect();
+    let log = SettledLog { shard, starts, end: at(1, 0) };
+    let request = Purge { has_erasures: true, ..Purge::new(shard.zone, vec![log], false, 0) };
+    let outcome = store.purge(&request).await.expect("purged");
+    assert!(outcome.failed.is_empty(), "{outcome:?}");
+    for (id, count) in [(erased, 0), (kept, 1)] {
+        assert_eq!(listed_sends(&*store, id, &user("ann")).await.map(|it| it.len()), Some(count));
+    }
 }
 
 async fn a_removal_hides_older_versions_but_not_newer_ones(fixture: &Fixture<'_>) {

@@ -23,6 +23,8 @@ pub struct Purge {
     pub now_ms: u64,
     /// The time by which dedupe rows have expired. It lags after a jump of the clock.
     pub expiry_ms: u64,
+    /// Whether an erasure waits for this purge.
+    pub has_erasures: bool,
     pub(crate) decrypt: Decrypt,
 }
 
@@ -37,6 +39,7 @@ impl Purge {
             has_all_logs,
             now_ms,
             expiry_ms: now_ms,
+            has_erasures: false,
             decrypt: Arc::new(|_, value| Some(value)),
         }
     }

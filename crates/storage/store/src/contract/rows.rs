@@ -82,6 +82,9 @@ pub trait Rows: Send + Sync + 'static {
     /// Returns at most `limit` clustering keys of a kind in a [`Partition::Sender`], in any order.
     /// The key `DedupeRow::OVERFLOW_MARKER` represents rows that the store cannot list, and which
     /// must contain neither the sender nor their key.
+    ///
+    /// For a [`Partition::Conversation`], a store may return the keys of all senders, each after the
+    /// length and the id of its sender.
     async fn keys(
         &self,
         kind: Kind,

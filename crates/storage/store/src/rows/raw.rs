@@ -7,6 +7,7 @@ use wire::Position;
 
 use super::{ROWS_MAX, Rows, decode_error};
 use crate::contract::StoreError;
+use crate::row_keys;
 
 pub(super) async fn read(
     rows: &impl Rows,
@@ -42,6 +43,17 @@ pub(super) async fn read(
             let keys = keys.into_iter().map(|key| ClusteringKey::Encoded(key.into()));
             let ids = keys.map(|key| RowId { partition: partition.clone(), kind, key });
             Ok(ids.map(|id| row(id, Bytes::new())).collect())
+        }
+        RowQuery::AllSends(id) => {
+            let (kind, all) = (Kind::Dedupe, Partition::Conversation(*id));
+            let parse = |rest: Vec<u8>| {
+                let cell_key = [row_keys::prefix(kind, &all), rest].concat();
+                let (partition, _, key) =
+                    row_keys::parse(&cell_key).ok_or_else(|| decode_error(rows, kind))?;
+                let key = ClusteringKey::Encoded(key.into());
+                Ok(row(RowId { partition, kind, key }, Bytes::new()))
+            };
+            rows.keys(kind, &all, ROWS_MAX).await?.into_iter().map(parse).collect()
         }
     }
 }

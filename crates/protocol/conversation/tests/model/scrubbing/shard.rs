@@ -115,7 +115,7 @@ impl Rows {
                 (Kind::Change, Partition::bucket(id, from_ver), keys, PAGE_ROWS)
             }
             // A store need not be able to list these.
-            RowQuery::Sends(..) => return Vec::new(),
+            RowQuery::Sends(..) | RowQuery::AllSends(_) => return Vec::new(),
         };
         let range =
             self.cells.range((kind, partition.clone(), from)..(kind, partition.clone(), to));
