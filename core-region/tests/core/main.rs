@@ -12,6 +12,7 @@ mod failover;
 mod fairness;
 mod feed;
 mod harness;
+mod hook_aliases;
 mod idle;
 mod inbox;
 mod life;

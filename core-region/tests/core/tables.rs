@@ -13,7 +13,7 @@ use wire::{Era, ErrorCode, Part, RegionId};
 use super::edge::actor;
 use super::harness::{Harness, ONE, node};
 
-fn services(harness: &mut Harness) -> ServiceContext {
+pub(crate) fn services(harness: &mut Harness) -> ServiceContext {
     let (world, net, dir) = (harness.world.clone(), Arc::new(net::OsNet), PathBuf::new());
     ServiceContext::new(ServiceContextOptions {
         egress: Egress::new(service::egress::Config::default(), &dir, &world, net.clone()).unwrap(),

@@ -288,14 +288,18 @@ impl Scrub {
     pub(crate) fn user(&self) -> Option<&UserId> {
         match &self.target {
             ScrubTarget::Contributions(user) | ScrubTarget::User(user) => Some(user),
-            ScrubTarget::Superseded { .. } | ScrubTarget::Everything => None,
+            ScrubTarget::Superseded { .. }
+            | ScrubTarget::Everything
+            | ScrubTarget::Alias { .. } => None,
         }
     }
 
     /// Returns the last change that the scrub examines.
     pub(crate) fn last_ver(&self) -> u64 {
         match self.target {
-            ScrubTarget::Contributions(_) | ScrubTarget::Superseded { .. } => self.cursor.start_ver,
+            ScrubTarget::Contributions(_)
+            | ScrubTarget::Superseded { .. }
+            | ScrubTarget::Alias { .. } => self.cursor.start_ver,
             ScrubTarget::User(_) | ScrubTarget::Everything => self.head_ver,
         }
     }

@@ -14,6 +14,7 @@
 //! | [`sanctions`] | imposes and lifts a suspension or a deactivation |
 //! | [`naming`] | whether an id in a request belongs to a user |
 //! | [`bots`] | the creators of a tenant's bots |
+//! | [`hook_aliases`] | lets a block of its creator cover a webhook from release 0.2.0 |
 //! | [`staff`] | the tenant roles of built-in accounts, and the protection of the last admin |
 //! | [`succession`] | passes on the groups of an owner who can no longer use their account |
 //! | [`administration`] | applies and audits a tenant admin's changes to any group |
@@ -50,6 +51,7 @@ pub mod erasure_grace;
 pub mod evidence;
 pub mod forget;
 pub mod groups;
+pub mod hook_aliases;
 pub mod jobs;
 pub mod journal;
 pub mod known_urls;

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::decisions::Revocation;
-use service::{Call, Reply, ServiceContext, Table, Target, audit, unexpected_answer};
+use service::{Call, Reply, ServiceContext, Table, Target, audit, hook_aliases, unexpected_answer};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::client::event::AckPayload;
@@ -98,12 +98,6 @@ impl Hook {
     /// Returns the user id under which the hook's messages are sent.
     fn user(&self) -> UserId {
         UserId::new(format!("{}{}", UserId::HOOK_PREFIX, self.id)).expect("a short hex id is valid")
-    }
-
-    /// Returns the [`Draft::sender_alias`] of its messages. An id from release 0.2.0 is only a nonce.
-    fn alias(&self) -> Option<Box<UserId>> {
-        let alias = || format!("{}{}", UserId::HOOK_PREFIX, self.created_by.hook_id(&self.id));
-        (self.id.len() == 16).then(|| UserId::new(alias()).expect("a short hex id is valid").into())
     }
 
     fn creator(&self) -> Creator {
@@ -316,7 +310,7 @@ impl Incoming {
         let Post { mut first, mut rest, username, format } =
             self.parsers.run(&tenant, &user, parse).await??;
         for draft in rest.iter_mut().chain([&mut first]) {
-            draft.sender_alias = hook.alias();
+            draft.sender_alias = hook_aliases::alias(&hook.id, &hook.created_by).map(Box::new);
         }
         // Once a post is admitted, the rate limit does not interrupt it.
         for _ in &rest {
@@ -374,7 +368,12 @@ impl Incoming {
     pub(crate) async fn forget(&self, tenant: &TenantId, target: &Target) -> Result<(), Refusal> {
         match target {
             Target::Conversation(id) => self.table(tenant).delete(&id.to_string()).await,
-            Target::User(user) => forget_user(self.table(tenant), user).await,
+            Target::User(user) => {
+                if user.is_hook() {
+                    hook_aliases::table(&self.context, tenant).delete(user.as_str()).await?;
+                }
+                forget_user(self.table(tenant), user).await
+            }
         }
     }
 
@@ -467,7 +466,7 @@ impl Incoming {
 
     /// Returns the table that has the hooks of each conversation.
     fn table(&self, tenant: &TenantId) -> Table {
-        self.context.table(tenant, "hooks/incoming")
+        self.context.table(tenant, hook_aliases::HOOKS_TABLE)
     }
 }
 

@@ -46,6 +46,7 @@ impl Plan<'_> {
             ScrubTarget::User(user) => self.without_user(change, user, entry.at),
             ScrubTarget::Superseded { .. } => self.without_superseded(change, entry.at),
             ScrubTarget::Everything => without_anything(&change.event),
+            ScrubTarget::Alias { hook, alias } => with_alias(&change.event, hook, alias),
         };
         if event == change.event {
             return;
@@ -75,7 +76,9 @@ impl Plan<'_> {
                 event.stored().is_some_and(|stored| self.is_obsolete_deletion(stored))
             }
             // A closed conversation stays closed whatever precedes that.
-            ScrubTarget::Contributions(_) | ScrubTarget::Everything => false,
+            ScrubTarget::Contributions(_) | ScrubTarget::Everything | ScrubTarget::Alias { .. } => {
+                false
+            }
         }
     }
 
@@ -272,6 +275,17 @@ fn clear_sent_fingerprint(message: &mut Message) {
     if let Some(revision) = &mut message.revision {
         revision.sent_fingerprint = FORGOTTEN;
     }
+}
+
+fn with_alias(event: &Event, hook: &UserId, alias: &UserId) -> Event {
+    let mut event = event.clone();
+    if let Event::Message(message) = &mut event
+        && message.sender == *hook
+        && !message.is_deleted()
+    {
+        message.draft.sender_alias.get_or_insert_with(|| alias.clone().into());
+    }
+    event
 }
 
 /// Keeps only what a replay needs to locate the conversation and find it closed.

@@ -93,7 +93,9 @@ impl Scrub {
     fn is_selective(&self) -> bool {
         match self.target {
             ScrubTarget::Contributions(_) | ScrubTarget::User(_) => true,
-            ScrubTarget::Superseded { .. } | ScrubTarget::Everything => false,
+            ScrubTarget::Superseded { .. }
+            | ScrubTarget::Everything
+            | ScrubTarget::Alias { .. } => false,
         }
     }
 

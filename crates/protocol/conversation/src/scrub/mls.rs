@@ -27,7 +27,7 @@ impl Plan<'_> {
         let is_commit = matches!(changed.action, MlsAction::Commit { .. });
         let is_superseded = is_commit && change.ver < self.horizon.mls_epoch_ver;
         let (message, group_info) = match &self.scrub.target {
-            ScrubTarget::Contributions(_) => (false, false),
+            ScrubTarget::Contributions(_) | ScrubTarget::Alias { .. } => (false, false),
             ScrubTarget::Superseded { .. } => (false, is_superseded),
             ScrubTarget::User(user) => (is_commit && has_credential(changed, user), is_superseded),
             ScrubTarget::Everything => (true, is_commit),

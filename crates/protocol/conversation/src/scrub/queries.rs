@@ -125,6 +125,10 @@ impl Scrub {
     }
 
     fn all_queries(&self, pass: Pass) -> Box<dyn Iterator<Item = RowQuery> + '_> {
+        if matches!(self.target, ScrubTarget::Alias { .. }) {
+            let preview = RowQuery::State(self.id, Kind::Preview);
+            return Box::new((pass == Pass::Content).then_some(preview).into_iter());
+        }
         match pass {
             Pass::Lookup => Box::new(self.lookup_queries().into_iter()),
             Pass::Content => Box::new(self.content_queries()),
@@ -141,7 +145,7 @@ impl Scrub {
         let sends = sends.or(is_everything.then_some(RowQuery::AllSends(self.id)));
         let margin = self.margin();
         let seqs = match self.target {
-            ScrubTarget::Contributions(_) => None,
+            ScrubTarget::Contributions(_) | ScrubTarget::Alias { .. } => None,
             ScrubTarget::User(_) => Some((1, self.head_seq + margin)),
             ScrubTarget::Superseded { .. } => self.cursor.touched,
             // The head seq is itself forgotten, but is never above the head `ver`.

@@ -47,7 +47,15 @@ impl Plan<'_> {
         if self.scrub.target == ScrubTarget::Everything {
             return self.erase_row(row);
         }
-        let (user, horizon) = (self.scrub.user(), self.horizon);
+        let scrub = self.scrub;
+        if let ScrubTarget::Alias { hook, alias } = &scrub.target {
+            return self.update(row, |it: &mut PreviewRow| {
+                if it.message.sender == *hook {
+                    it.message.sender = alias.clone();
+                }
+            });
+        }
+        let (user, horizon) = (scrub.user(), self.horizon);
         let anonymize = |id: &mut UserId| _ = user.map(|user| Anonymizer::new(user).id(id));
         match row.id.kind {
             Kind::Facts => self.update(row, |facts: &mut FactsRow| {

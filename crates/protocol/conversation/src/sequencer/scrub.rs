@@ -39,6 +39,10 @@ impl Conversation {
                 (has_users && !user.is_erased(), stage)
             }
             ScrubTarget::Superseded { after_ver } => (true, Stage::Changes(*after_ver)),
+            ScrubTarget::Alias { hook, .. } => {
+                self.check_tenant(actor)?;
+                (hook.is_hook(), Stage::Changes(0))
+            }
             ScrubTarget::Everything => {
                 self.check_tenant(actor)?;
                 (self.is_closed || self.head_ver == 0, Stage::Changes(0))
@@ -71,7 +75,9 @@ impl Conversation {
             selection: Selection::new(head_ver, self.last_possible_fork(context, last_fork)),
         });
         // This would copy the current name into rows that the erasure has already cleared.
-        if self.is_closed && matches!(target, ScrubTarget::Superseded { .. }) {
+        if self.is_closed
+            && matches!(target, ScrubTarget::Superseded { .. } | ScrubTarget::Alias { .. })
+        {
             cursor.stage = Stage::Confirm;
         }
         Ok(Scrub { id, target: target.clone(), cursor, head_ver, head_seq })

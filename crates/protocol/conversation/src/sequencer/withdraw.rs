@@ -42,7 +42,9 @@ impl Conversation {
                     ),
                 )
             }
-            ScrubTarget::Everything | ScrubTarget::Superseded { .. } => None,
+            ScrubTarget::Everything
+            | ScrubTarget::Superseded { .. }
+            | ScrubTarget::Alias { .. } => None,
         }
     }
 

@@ -254,6 +254,13 @@ pub enum ScrubTarget {
     },
     /// The whole content of a closed conversation.
     Everything,
+    /// Nothing. Gives the messages of a webhook their [alias](super::Draft::sender_alias).
+    Alias {
+        /// The sender of the messages.
+        hook: UserId,
+        /// The alias.
+        alias: UserId,
+    },
 }
 
 /// See [`MeshCommand::Write`] and [`Stored`](crate::change::Stored).

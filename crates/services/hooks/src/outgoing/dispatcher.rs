@@ -7,10 +7,10 @@ use std::sync::{Arc, Weak};
 use boxed_async::boxed_async;
 use conversation::dates;
 use conversation::log::LogFrame;
-use futures_util::StreamExt as _;
-use futures_util::future::try_join_all;
+use futures_util::future::{join, try_join_all};
+use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
-use service::{Consumer, ConsumerContext, ConsumerError, Done};
+use service::{Consumer, ConsumerContext, ConsumerError, Done, hook_aliases};
 use tasks::clock::unix_ms;
 use tokio_util::task::AbortOnDropHandle;
 use wire::change::{Change, Event};
@@ -118,11 +118,12 @@ impl Consumer for Dispatcher {
         let task = self.outgoing.context.tasks.spawn_until_stop("resume webhooks", async move {
             let tenants =
                 outgoing.context.tenants_to_resume(shard.zone, subscriptions::TABLE).await;
-            let start = |tenant| {
+            let start = |tenant: TenantId| {
                 if let Some(announcers) = announcers.upgrade() {
                     announcers.resume(&tenant, shard);
                 }
-                resume(outgoing.clone(), deliveries.clone(), tenant, shard)
+                let aliases = add_aliases(outgoing.clone(), tenant.clone(), shard);
+                join(aliases, resume(outgoing.clone(), deliveries.clone(), tenant, shard)).map(drop)
             };
             tenants.for_each_concurrent(None, start).await;
         });
@@ -163,6 +164,17 @@ impl Consumer for Dispatcher {
         let ended =
             |_| ConsumerError::Failed("a delivery ended before it stored its cursor".into());
         Ok(Done::When(Box::pin(async move { try_join_all(claims).await.map(drop).map_err(ended) })))
+    }
+}
+
+/// After a failure, the next term of the shard tries again.
+async fn add_aliases(outgoing: Arc<Outgoing>, tenant: TenantId, shard: ShardId) {
+    let backfill = || hook_aliases::backfill(&outgoing.context, &tenant, shard);
+    match retry_until_final(backfill).await {
+        Err(error) if error.code != ErrorCode::NotFound => {
+            tracing::warn!(%tenant, %error, "failed to add the aliases of webhooks from 0.2.0");
+        }
+        Ok(()) | Err(_) => {}
     }
 }
 

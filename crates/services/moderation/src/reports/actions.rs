@@ -167,6 +167,10 @@ async fn release(
     if row.files.is_empty() {
         draft.attachments.clear();
     }
+    if sender.user.is_hook() && draft.sender_alias.is_none() {
+        let aliases = service::hook_aliases::table(context, &sender.tenant);
+        draft.sender_alias = aliases.get(sender.user.as_str()).await?;
+    }
     // A hook is not a member, so it needs a different command.
     let send: Command = if sender.user.is_hook() {
         MeshCommand::Post(draft).into()
