@@ -87,6 +87,31 @@ async fn a_journal_starts_a_segment_and_the_entries_of_a_full_one_can_still_grow
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_page_of_a_journal_skips_the_full_segments_without_a_listed_entry() {
+    let mut harness = Harness::start(ONE).await;
+    let (context, tenant) = (services(&mut harness), actor("demo", "ann").tenant);
+    let (journal, table) = (Journal::new(&context, &tenant, "j"), context.table(&tenant, "j"));
+    let gaps = async || table.get::<serde_json::Value>("gaps").await.unwrap().unwrap().to_string();
+    let page = async || {
+        let entries = journal.page::<u32>(None, 9).await.unwrap();
+        entries.into_iter().map(|(_, value)| value).collect::<Vec<_>>()
+    };
+    fill(&context.table(&tenant, "j/0"), 0).await;
+    journal.append_unlisted(1, "a", &0_u32).await.unwrap();
+    assert_eq!(gaps().await, r#"{"0":0}"#);
+
+    // An earlier release has recorded no gaps.
+    for head in [5_u32, 20] {
+        table.put("head", &head).await.unwrap();
+        journal.append(1, "b", &head).await.unwrap();
+    }
+    assert_eq!(page().await, [20, 5]);
+    assert_eq!(gaps().await, r#"{"0":4,"6":19}"#);
+    context.table(&tenant, "j/9").put("unread", &9_u32).await.unwrap();
+    assert_eq!(page().await, [20, 5]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_must_target_a_part_on_the_path_of_its_key_in_its_own_tenant() {
     let mut harness = Harness::start(ONE).await;
     let context = services(&mut harness);

@@ -1,12 +1,16 @@
 //! A list of entries that can grow beyond one table and is read newest first. The table `NAME`
 //! stores the number of the newest segment. Entries are appended to the table `NAME/NUMBER` until
 //! it is full, so that a page reads one table instead of every part of a split one.
+//!
+//! A full segment never gains a key. If it has no listed entry, it is recorded as a *gap*, which
+//! pages skip.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::HEXLOWER;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use wire::command::Refusal;
@@ -16,6 +20,7 @@ use crate::context::ServiceContext;
 use crate::table::Table;
 
 const HEAD_KEY: &str = "head";
+const GAPS_KEY: &str = "gaps";
 /// Keys count down from this timestamp, so that a table lists the newest entry first.
 const TS_MS_MAX: u64 = (1 << 48) - 1;
 /// Length of a key in hex digits: 12 for the timestamp and 20 for the hash of the name.
@@ -58,6 +63,26 @@ impl FromStr for EntryId {
     }
 }
 
+/// The runs of full segments without a listed entry: the last segment of each by its first.
+#[derive(Default, Serialize, Deserialize)]
+struct Gaps(BTreeMap<u32, u32>);
+
+impl Gaps {
+    /// Returns the first segment of the run that includes this one.
+    fn start_of(&self, segment: u32) -> Option<u32> {
+        let (first, last) = self.0.range(..=segment).next_back()?;
+        (segment <= *last).then_some(*first)
+    }
+
+    fn insert(&mut self, segment: u32) {
+        if self.start_of(segment).is_none() {
+            let first = segment.checked_sub(1).and_then(|before| self.start_of(before));
+            let last = self.0.remove(&(segment + 1));
+            self.0.insert(first.unwrap_or(segment), last.unwrap_or(segment));
+        }
+    }
+}
+
 /// One journal of one tenant. Its methods return the same errors as those of [`Table`], except that
 /// a journal is never full.
 pub struct Journal<'a> {
@@ -89,7 +114,27 @@ impl<'a> Journal<'a> {
     {
         let mut id = self.next_id(ts_ms, name).await?;
         id.key.insert(0, UNLISTED_PREFIX);
-        self.insert(id, value).await.map(drop)
+        let first = id.segment;
+        for full in first..self.insert(id, value).await?.segment {
+            let listed = self.segment(full).page::<IgnoredAny>("", Some(LISTED_AFTER), 1).await?;
+            if listed.is_empty() {
+                self.record_gaps(&[full]).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// After a failure, the next page that reads these segments records them.
+    async fn record_gaps(&self, segments: &[u32]) {
+        let insert = |gaps: Option<Gaps>| {
+            let mut gaps = gaps.unwrap_or_default();
+            segments.iter().for_each(|segment| gaps.insert(*segment));
+            Ok(Some(gaps))
+        };
+        let table = self.context.table(self.tenant, self.name);
+        if let Err(error) = Box::pin(table.update(GAPS_KEY, insert)).await {
+            tracing::debug!(journal = self.name, %error, "failed to record empty segments");
+        }
     }
 
     async fn insert<T>(&self, mut id: EntryId, value: &T) -> Result<EntryId, Refusal>
@@ -134,19 +179,30 @@ impl<'a> Journal<'a> {
         after: Option<&EntryId>,
         mut limit: u16,
     ) -> Result<Vec<(EntryId, T)>, Refusal> {
+        let head = self.head().await?;
         // A forged cursor must not cause a scan of millions of empty segments.
-        let first = self.head().await?.min(after.map_or(u32::MAX, |after| after.segment));
-        let mut entries = Vec::new();
-        for segment in (0..=first).rev() {
-            let after =
-                after.filter(|it| it.segment == segment).map_or(LISTED_AFTER, |it| it.key.as_str());
-            for (key, value) in self.segment(segment).page("", Some(after), limit).await? {
+        let mut next = Some(head.min(after.map_or(u32::MAX, |after| after.segment)));
+        let table = self.context.table(self.tenant, self.name);
+        let gaps: Option<Gaps> = if head == 0 { None } else { table.get(GAPS_KEY).await? };
+        let (gaps, mut entries, mut empty) = (gaps.unwrap_or_default(), Vec::new(), Vec::new());
+        while let Some(segment) = next.filter(|_| limit > 0) {
+            if let Some(first) = gaps.start_of(segment) {
+                next = first.checked_sub(1);
+                continue;
+            }
+            let after = after.filter(|it| it.segment == segment).map(|it| it.key.as_str());
+            let found = self.segment(segment).page("", after.or(Some(LISTED_AFTER)), limit).await?;
+            if found.is_empty() && after.is_none() && segment < head {
+                empty.push(segment);
+            }
+            for (key, value) in found {
                 entries.push((EntryId { segment, key }, value));
                 limit = limit.saturating_sub(1);
             }
-            if limit == 0 {
-                break;
-            }
+            next = segment.checked_sub(1);
+        }
+        if !empty.is_empty() {
+            self.record_gaps(&empty).await;
         }
         Ok(entries)
     }
