@@ -152,3 +152,21 @@ async fn mosquitto_publishes_over_tls_with_and_without_alpn() {
     assert!(publisher.child.wait().await.unwrap().success());
     assert_eq!(start("mosquitto_sub", "reader", &["-c"]).receive().await, "secret");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: mqtt-clients"]
+async fn mosquitto_pub_fails_instead_of_dropping_its_input_after_a_sign_out() {
+    let mesh = Mesh::up_with(&["--world", "one-region"]);
+    let chat = super::Chat::new(&mesh).await;
+    let (address, connect) = (address(&mesh, 0), Connect::new(5, "writer", &chat.bob));
+    let Program { mut child, mut input, output: _output } =
+        Program::mosquitto("mosquitto_pub", &address, &connect, &["-t", &chat.topic, "-l"]);
+    // The program queues all lines at once, and the rate limit holds them back.
+    input.write_all("line\n".repeat(20_000).as_bytes()).await.unwrap();
+    drop(input);
+    chat.bodies(1).await;
+    let bob = crate::user::sign_in(&mesh, 0, "bob");
+    bob.request_ok("POST", "/v1/users/me/sign-out", Value::Null).await;
+    let status = tokio::time::timeout(HANG_TIMEOUT, child.wait()).await.unwrap().unwrap();
+    assert_eq!(status.code(), Some(0x87));
+}

@@ -27,6 +27,8 @@ use crate::transport::reader::{Advance, OpenSession, Payload, Position, Reader};
 const WINDOW: u16 = 64;
 /// Maximum number of events that wait for an earlier one to be acknowledged.
 const UNSETTLED_MAX: usize = 256;
+/// The Receive Maximum that libmosquitto sends by default. Most other clients send none.
+const MOSQUITTO_RECEIVE_MAX: u16 = 20;
 /// In the first byte of a PUBLISH (section 3.3.1.1).
 const DUP_FLAG: u8 = 0x08;
 
@@ -62,6 +64,7 @@ pub(super) struct Deliveries {
     /// The free slots of the window of unacknowledged deliveries.
     quota: u16,
     last_packet_id: u16,
+    is_mosquitto: bool,
     /// The client's Maximum Packet Size.
     pub(super) packet_bytes_max: u32,
 }
@@ -131,8 +134,14 @@ impl Deliveries {
             quota: receive_max.map_or(WINDOW, |max| max.min(WINDOW)),
             // A late PUBACK from the previous connection should match no new delivery.
             last_packet_id: rand::random(),
+            is_mosquitto: receive_max == Some(MOSQUITTO_RECEIVE_MAX),
             packet_bytes_max: packet_bytes_max.unwrap_or(u32::MAX),
         }
+    }
+
+    /// Returns whether the client looks like `mosquitto_pub`, which does not identify itself.
+    pub(super) fn is_mosquitto_pub(&self) -> bool {
+        self.is_mosquitto && self.subscriptions == Subscriptions::default()
     }
 
     pub(super) fn open(&self) -> &OpenSession {

@@ -93,7 +93,7 @@ impl Pump {
         }
     }
 
-    /// Returns the contents of DISCONNECT, unless the client has disconnected.
+    /// Returns the contents of DISCONNECT, if the client needs one.
     fn disconnect(&self, end: End) -> Option<(Reason, Properties)> {
         let explain = |refusal: Refusal| Properties::error(Some(refusal.code), &refusal.message);
         let close = match end {
@@ -102,6 +102,15 @@ impl Pump {
                 return Some((reason, refusal.map(explain).unwrap_or_default()));
             }
             End::Unsaved(refusal) if refusal.code == ErrorCode::Conflict => RESUMED_ELSEWHERE,
+            // Before version 2.0.15 it would drop its remaining input, and exit with code 0. Without
+            // the packet it reconnects, and fails if that is rejected. MQTT requires the packet only
+            // for a takeover (section 3.1.4).
+            End::Unsaved(_) | End::Closed(_)
+                if self.state.deliveries.is_mosquitto_pub()
+                    && !matches!(&end, End::Closed(close) if *close == RESUMED_ELSEWHERE) =>
+            {
+                return None;
+            }
             End::Unsaved(refusal) => return Some((Reason::QuotaExceeded, explain(refusal))),
             End::Closed(close) => close,
         };
