@@ -317,7 +317,7 @@ pub(crate) fn count_fitting(sizes: impl Iterator<Item = usize>) -> usize {
 }
 
 /// Truncates the far end of a page so that its messages and their annotations fit into one
-/// response, and drops the annotations that it does not show. Returns whether a message was removed.
+/// response, and drops the annotations of other messages. Returns whether a message was removed.
 fn truncate(
     forwards: bool,
     messages: &mut Vec<Recorded>,
@@ -342,7 +342,7 @@ fn truncate(
         if message.is_deleted() {
             notes.reactions.clear();
         }
-        notes.thread_replies > 0 || !notes.reactions.is_empty()
+        true
     });
     messages.len() < before
 }

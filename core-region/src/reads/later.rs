@@ -11,6 +11,8 @@ use std::sync::Arc;
 use consumer::retry::retry_within;
 use conversation::delivery::Deliverable as _;
 use conversation::log::LogFrame;
+use conversation::moving::stamp;
+use conversation::projection::ChangeContent;
 use store::StoreError;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::TryRecvError;
@@ -98,7 +100,39 @@ impl Pages {
         let Answer::History { head_ver, .. } = answer else { return Ok(false) };
         let read = || self.store.changes(conversation, *head_ver, EXAMINED_MAX);
         let later = retry_within(READ_TIMEOUT, read).await?;
-        Ok(later.len() == EXAMINED_MAX || !up_to_last_visible(answer, &later).is_empty())
+        Ok(later.len() == EXAMINED_MAX
+            || !up_to_last_visible(answer, &later).is_empty()
+            || Box::pin(self.has_newer_row(conversation, answer)).await?)
+    }
+
+    /// Returns whether a page has a row of a later change whose own row is still missing. The rows
+    /// of a change are not written atomically.
+    async fn has_newer_row(&self, id: ConversationId, answer: &Answer) -> Result<bool, StoreError> {
+        const EXAMINED_MAX: u64 = 32;
+        let Answer::History { messages, head_ver, notes, .. } = answer else { return Ok(false) };
+        let messages = messages.iter().filter_map(|change| change.event.message());
+        let mut revised: Vec<(u64, u64)> =
+            messages.filter_map(|it| Some((it.seq, it.revision.as_ref()?.ts_ms))).collect();
+        if notes.is_empty() && revised.is_empty() {
+            return Ok(false);
+        }
+        let head = self.store.placed_changes(id, head_ver.saturating_sub(1), 1).await?;
+        let Some((at, head)) = head.first() else { return Ok(true) };
+        if notes.iter().any(|it| it.written > stamp(head, *at)) {
+            return Ok(true);
+        }
+        // A revision has only a date. Unless that precedes the head's, its change must be found.
+        revised.retain(|(_, ts_ms)| *ts_ms >= head.ts_ms);
+        if revised.is_empty() {
+            return Ok(false);
+        }
+        let count = EXAMINED_MAX.min(*head_ver);
+        for entry in self.store.change_entries(id, head_ver - count, count as usize).await? {
+            if let ChangeContent::Revised(seq, change) = entry.content {
+                revised.retain(|&(of, ts_ms)| of != seq || ts_ms > change.ts_ms);
+            }
+        }
+        Ok(!revised.is_empty())
     }
 }
 
@@ -167,7 +201,7 @@ fn apply(answer: &mut Answer, bounds: Bounds, reader: Option<&UserId>, changes: 
     }
     let surplus = messages.len().saturating_sub(bounds.limit);
     messages.drain(..surplus);
-    notes.retain(|it| reader.is_some() && (it.thread_replies > 0 || !it.reactions.is_empty()));
+    notes.retain(|it| reader.is_some() && !it.is_empty());
     *has_more |= truncate(bounds.forwards, messages, notes) || surplus > 0;
 }
 

@@ -10,6 +10,7 @@ use wire::command::{Actor, Amendment, Answer, Query, Refusal, UserCommand};
 use wire::stream::{AsOf, FromOwner, Purpose, ToReplica};
 use wire::{ClientMsgId, ConversationId, Durability, NodeId, RegionId, Slot};
 
+use super::amendments::{amend, edit};
 use super::edge::{Edge, actor, newest, seq_and_id};
 use super::harness::{DEADLINE, Harness, THREE, node};
 use super::retention::lose_home;
@@ -153,6 +154,38 @@ async fn a_replica_that_misses_a_change_rejects_pages_that_it_may_affect() {
             assert_eq!(deleted, [false, true]);
         }
         other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_rejects_a_page_with_one_row_of_a_later_change() {
+    let withdrawal = Amendment::React { emoji: "👍".into(), active: false };
+    for (command, kind) in
+        [(edit("e", 2, "new"), Kind::Message), (amend("w", 2, withdrawal), Kind::Reaction)]
+    {
+        let (harness, edge, ann, id) = setup_group("demo", Durability::MultiRegion).await;
+        let reaction = Amendment::React { emoji: "👍".into(), active: true };
+        edge.request(&ann, id, amend("r", 2, reaction)).await.unwrap();
+        let page = Query::History { before: None, after: None, limit: 9, notes: true };
+        let request = (page, head(&edge, &ann, id).await);
+        read_with_retry(&edge, &ann, id, request.clone()).await;
+
+        let drop_all = ReplicaFaults { loss_rate: 1.0, ..ReplicaFaults::default() };
+        harness.simulated().set_replica_faults(AWAY, drop_all);
+        edge.request(&ann, id, command).await.unwrap();
+        edge.history(&ann, id).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        harness.simulated().set_replica_faults(AWAY, ReplicaFaults::default());
+        let core = node("r2/core/1");
+        read_replica(&edge, &core, &ann, id, request.clone()).await.unwrap();
+
+        let log = harness.store(HOME).local().read_log(id.shard, Slot(0), 99).await.unwrap();
+        let frames: Vec<_> = log.iter().map(|row| LogFrame::from_row(row).unwrap()).collect();
+        let mut rows = project_all(&frames);
+        rows.retain(|row| row.id.kind == kind);
+        harness.store(AWAY).local().project(id.shard, rows).await.unwrap();
+        let answer = read_replica(&edge, &core, &ann, id, request).await;
+        assert!(answer.is_err(), "{answer:?}");
     }
 }
 

@@ -45,6 +45,7 @@ impl PageFilter {
                 }
             }
             messages.retain(|change| !change.event.is_hidden());
+            notes.retain(|notes| !notes.is_empty());
         } else if let Answer::Changes { changes, .. } = &mut answer {
             for delivery in changes {
                 // The view has the current pins, even with the start of an earlier membership.

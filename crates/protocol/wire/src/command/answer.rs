@@ -9,7 +9,7 @@ use crate::change::{
     Setting, Stored, StreamPosition, ThreadState,
 };
 use crate::codec::{self, Unknown, kinds, numbered};
-use crate::ids::{ConversationId, DeviceId, Epoch, RegionId, UserId};
+use crate::ids::{ConversationId, DeviceId, Epoch, Position, RegionId, UserId};
 use crate::receipt::MemberReceipts;
 use crate::trace::TraceContext;
 
@@ -201,6 +201,17 @@ pub struct MessageAnnotations {
     /// needs this, so it is not encoded.
     #[serde(skip)]
     pub deleted_replies: Vec<u64>,
+    /// The highest stamp of the rows that were read. It is not encoded either.
+    #[serde(skip)]
+    pub written: Position,
+}
+
+impl MessageAnnotations {
+    /// Returns whether the message has neither replies nor reactions.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.thread_replies == 0 && self.reactions.is_empty()
+    }
 }
 
 /// The aggregate of one kind of reaction to a message.

@@ -590,7 +590,7 @@ pub(super) fn annotations() -> MessageAnnotations {
         reactions,
         thread_replies: 1,
         thread_last_seq: 9,
-        deleted_replies: Vec::new(),
+        ..MessageAnnotations::default()
     }
 }
 

@@ -254,7 +254,7 @@ pub trait Projections: Send + Sync {
     ) -> Result<ReactorPage, StoreError>;
 
     /// Returns the reactions and thread replies of the messages from `from_seq` to `to_seq`
-    /// inclusive, at most 200, as seen by `reader`. Messages with neither are omitted.
+    /// inclusive, at most 200, as seen by `reader`. Messages that never had either are omitted.
     async fn notes(
         &self,
         id: ConversationId,

@@ -73,7 +73,6 @@ pub(super) async fn page_annotations(
         let seqs = (from, end.min(to));
         let mut threads = threads(rows, id, seqs).await?;
         let mut reactions = reactions(rows, &bucket, seqs).await?;
-        reactions.retain(|row| row.count > 0);
         let roots = threads.iter().map(|(thread, _)| thread.root);
         let annotated = roots.chain(reactions.iter().map(|row| row.seq)).collect();
         let sent = SentEpochs::read(rows, id, annotated).await?;
@@ -82,19 +81,21 @@ pub(super) async fn page_annotations(
         for (thread, deleted) in threads {
             let entry = annotations_for(&mut annotations, thread.root);
             (entry.thread_replies, entry.thread_last_seq) = (thread.replies, thread.last_seq);
-            entry.deleted_replies = deleted;
+            (entry.deleted_replies, entry.written) = (deleted, thread.at);
         }
         if !reactions.is_empty() {
             let mut own = reactions_of(rows, &bucket, reader, seqs).await?;
             own.retain(|row| sent.is_current(row.seq, row.at));
             for row in reactions {
                 let me = own.iter().any(|own| is_counted_in(own, &row));
-                let ReactionRow { seq, emoji, count, .. } = row;
-                annotations_for(&mut annotations, seq).reactions.push(Reaction {
-                    emoji,
-                    count,
-                    me,
-                });
+                let ReactionRow { seq, emoji, count, at, .. } = row;
+                let entry = annotations_for(&mut annotations, seq);
+                entry.written = entry.written.max(at);
+                entry.reactions.extend((count > 0).then_some(Reaction { emoji, count, me }));
+            }
+            for row in own {
+                let entry = annotations_for(&mut annotations, row.seq);
+                entry.written = entry.written.max(row.at);
             }
         }
         from = end.saturating_add(1);
@@ -168,6 +169,9 @@ pub(super) async fn threads(
             // The other replies may have expired, and the count still includes them.
             thread.last_seq = last.unwrap_or(thread.root);
         }
+        // A later epoch would make the thread of a lost root look current.
+        let deletions = found.iter().map(|row| row.at).filter(|at| at.epoch == thread.at.epoch);
+        thread.at = deletions.fold(thread.at, Ord::max);
     }
     Ok(threads)
 }
