@@ -102,15 +102,18 @@ impl Relocation {
         let elsewhere = entry.conversation.check_served_by(local_shard).err()?;
         let id = entry.conversation.id();
         // Other nodes take a redirect as proof that the conversation has arrived.
-        let is_held = requester == NodeRole::Edge
-            && entry.committed_ver == entry.conversation.head_ver()
-            && self
-                .holds
-                .get(&id)
-                .is_some_and(|it| it.home == elsewhere && Instant::now() < it.until);
+        let is_held = requester == NodeRole::Edge && self.is_held(entry, local_shard);
         let may_redirect = is_held || self.moves.may_redirect(&id, entry.moved_before);
         let confirmed = entry.is_location_confirmed();
         Some(self.redirects.on_request(id, local_shard, elsewhere, may_redirect, confirmed))
+    }
+
+    /// Returns whether the conversation has left, and its destination holds its requests (H3).
+    pub(super) fn is_held(&self, entry: &Entry, local_shard: ShardId) -> bool {
+        let Err(elsewhere) = entry.conversation.check_served_by(local_shard) else { return false };
+        let hold = self.holds.get(&entry.conversation.id());
+        entry.committed_ver == entry.conversation.head_ver()
+            && hold.is_some_and(|it| it.home == elsewhere && Instant::now() < it.until)
     }
 
     /// Returns whether every region has the slots before `slot`. If not, this can be retried.

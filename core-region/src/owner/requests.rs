@@ -6,7 +6,7 @@ mod arrivals;
 
 use std::collections::VecDeque;
 
-use wire::{ConversationId, ConversationKind};
+use wire::{ConversationId, ConversationKind, NodeRole};
 
 use super::cache::{CacheSlot, ConversationCache, EarlyLoad};
 use super::commit::batch::Pending;
@@ -66,7 +66,11 @@ impl Requests {
         self.waiting += 1;
         let ticket = queue.tickets().end - 1;
         dispatch.start_lookups(id, slot, ticket);
-        if must_queue && slot.queue.mark_listed() {
+        // This request may be redirected although an earlier one has to wait.
+        let shard = dispatch.decider.shard;
+        let is_away =
+            slot.entry.as_ref().is_some_and(|it| it.conversation.check_served_by(shard).is_err());
+        if (must_queue || is_away) && slot.queue.mark_listed() {
             self.run_queue(id).push_back(id);
         }
     }
@@ -130,6 +134,17 @@ impl Requests {
         while !is_preempted && queue.serve_first(|request| dispatch.try_serve(entry, request)) {
             served += 1;
             is_preempted = served == REQUESTS_PER_TURN || should_stop(&dispatch.decider.pending);
+        }
+        // A service's request waits for the end of the move, which must not delay the edges.
+        if !is_preempted && dispatch.relocation.is_held(entry, dispatch.decider.shard) {
+            served += queue.serve_any(|queued| {
+                let Input { from, request, .. } = &queued.input;
+                if from.peer().role == NodeRole::Edge && request.rid().is_some() {
+                    dispatch.try_serve(entry, queued.reset_lookup())
+                } else {
+                    Err(queued.reset_lookup())
+                }
+            });
         }
         let is_rescheduled = is_preempted && queue.mark_listed();
         let first = slot.queue.head_ticket();

@@ -3,6 +3,7 @@
 use conversation::projection::StampedRow;
 use wire::Slot;
 use wire::command::{ExpectedTransfer, MeshCommand, UserCommand};
+use wire::stream::ToOwner;
 
 use super::*;
 use crate::moves::recv_redirect;
@@ -84,7 +85,7 @@ async fn a_move_delays_an_ack_by_two_round_trips() {
     let (mut stream, sent) = scene.start_move().await;
     // Like an edge's watch, this read is queued ahead of the send.
     let (conversation, query) = (scene.id, Query::Membership);
-    let read = wire::stream::ToOwner::Query { rid: 99, actor: Some(ann()), conversation, query };
+    let read = ToOwner::Query { rid: 99, actor: Some(ann()), conversation, query };
     stream.send_raw(read.to_bytes()).await;
     let rid = stream.start(&ann(), scene.id, send("held", "x")).await;
     stream.flush().await;
@@ -93,6 +94,27 @@ async fn a_move_delays_an_ack_by_two_round_trips() {
     let sent = Instant::now();
     ack(stream.command(&ann(), scene.id, send("usual", "x")).await.unwrap());
     assert_eq!(round_trips(sent), 2.0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_request_of_a_service_does_not_delay_the_redirect_of_an_edge() {
+    let mut scene = Scene::with_slow_projections().await;
+    let (id, source) = (scene.id, node("r1/core/1"));
+    let worker = scene.harness.edge(&node("r1/worker/1"));
+    sleep(SETTLE).await;
+    let mut service = open(&worker, &source, Purpose::Shard(id.shard)).await;
+    let mut edge = open(&scene.edge, &source, Purpose::Shard(id.shard)).await;
+    let core = scene.harness.cores[&source].core.clone();
+    tokio::spawn(async move { core.move_conversation(id, RegionId(2)).await });
+    for stream in [&mut service, &mut edge] {
+        sleep(ONE_WAY / 8).await;
+        let query = ToOwner::Query { rid: 2, actor: None, conversation: id, query: Query::heads() };
+        stream.send_raw(query.to_bytes()).await;
+    }
+    recv_redirect(&mut edge).await;
+    let early = tokio::time::timeout(ONE_WAY, recv_redirect(&mut service)).await;
+    assert!(early.is_err(), "the edge has waited for the arrival");
+    recv_redirect(&mut service).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -105,6 +105,15 @@ impl<T> RequestQueue<T> {
         }
     }
 
+    /// Tries to serve each request, out of order. Returns how many were served. The others get new
+    /// tickets.
+    pub fn serve_any(&mut self, mut serve: impl FnMut(T) -> Result<(), T>) -> usize {
+        let count = self.waiting.len();
+        self.head_ticket += count as u64;
+        self.waiting = self.drain().filter_map(|request| serve(request).err()).collect();
+        count - self.waiting.len()
+    }
+
     /// Takes over the requests of an earlier queue of the same conversation.
     pub fn adopt(&mut self, earlier: Self, renew: impl FnMut(T) -> T) {
         self.waiting = earlier.waiting.into_iter().map(renew).collect();
