@@ -191,7 +191,12 @@ impl<F: Feed> Route<F> {
         let requests = old.requests().take(&conversation);
         let refused: Vec<_> = {
             let mut queue = new.requests();
-            requests.into_iter().filter_map(|request| queue.requeue(request)).collect()
+            // This stays ahead of the requests, also at a later owner, until they can be served.
+            let arrival = OwnerRequest::Query(None, Query::Arrival { generation: home.generation });
+            let deadline = Instant::now() + self.env.limits.home_deadline;
+            let shed = queue.push(conversation, arrival, Box::new(|_| {}), deadline);
+            let requeued = requests.into_iter().filter_map(|request| queue.requeue(request));
+            shed.into_iter().chain(requeued).collect()
         };
         if let Some(watched) = old.interest(|interest| interest.take(&conversation)) {
             new.interest(|interest| interest.put(conversation, watched));

@@ -51,7 +51,10 @@ impl CacheSlot {
     /// Returns whether the conversation is moving to `shard`, or was announced to do so.
     pub(super) fn awaits_arrival(&self, shard: ShardId) -> bool {
         let location = self.entry.as_ref().map(|entry| entry.conversation.location());
-        self.is_announced() || location.is_some_and(|it| !it.arrived && it.placement.shard == shard)
+        let first = self.queue.first().zip(self.entry.as_ref());
+        self.is_announced()
+            || first.is_some_and(|(first, entry)| first.awaits_move(&entry.conversation, shard))
+            || location.is_some_and(|it| !it.arrived && it.placement.shard == shard)
     }
 
     pub(super) fn is_announced(&self) -> bool {

@@ -133,6 +133,9 @@ impl Dispatch {
         entry: &mut Entry,
         queued: QueuedRequest,
     ) -> Result<(), QueuedRequest> {
+        if queued.awaits_move(&entry.conversation, self.decider.shard) {
+            return Err(queued);
+        }
         if let Some(rid) = queued.input.request.rid()
             && let Some(redirect) =
                 self.relocation.redirect(entry, self.decider.shard, queued.input.from.peer().role)
@@ -155,6 +158,9 @@ impl Dispatch {
         match request {
             request @ (OwnerRequest::Command { .. } | OwnerRequest::Recover { .. }) => {
                 return self.serve_write(entry, Input { from, request, bytes, arrived }, lookup);
+            }
+            OwnerRequest::Query { rid, query: Query::Arrival { .. }, .. } => {
+                from.reply(rid, Ok(Answer::Noted));
             }
             // Read authorization and member lists must be based on committed membership.
             request @ (OwnerRequest::Query { .. } | OwnerRequest::Watch { .. })

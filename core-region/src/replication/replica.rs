@@ -298,6 +298,7 @@ impl Replica {
             | Query::InvitePreview { .. }
             | Query::May(_)
             | Query::Successors { .. }
+            | Query::Arrival { .. }
             | Query::ChangesOf { .. }
             | Query::Details { .. }
             | Query::Listing { .. }

@@ -159,6 +159,28 @@ async fn redirected_sends_survive_a_failure_of_the_source_before_its_offer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_destination_that_has_missed_the_announcement_holds_the_sends_of_a_redirected_edge() {
+    let scene = Scene::start(THREE).await;
+    let (id, to) = (scene.id, scene.harness.shard(2, 0));
+    scene.edge.send(&ann(), id, "last", "x").await;
+    // Like a new owner, it reads the conversation before the rows of the move exist.
+    let mut stream = open(&scene.edge, &node("r2/core/1"), Purpose::Shard(to)).await;
+    let query = Query::Arrival { generation: 1 };
+    stream
+        .send_raw(ToOwner::Query { rid: 98, actor: None, conversation: id, query }.to_bytes())
+        .await;
+    let rid = stream.start(&ann(), id, send("held", "x")).await;
+    stream.flush().await;
+    sleep(SETTLE).await;
+    let mesh = &scene.harness.cores[&node("r3/core/1")].mesh;
+    let source = mesh.open(&node("r1/core/1"), Purpose::Shard(id.shard)).await.unwrap();
+    Stream::new(source).command(&ann(), id, MeshCommand::Move { to }).await.unwrap().unwrap();
+    let mut replies = stream.recv_replies(2).await;
+    assert_eq!(replies.remove(&98), Some(Ok(Answer::Noted)));
+    assert_eq!(ack(replies.remove(&rid).unwrap()).seq, 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_announcement_without_a_move_only_delays_requests() {
     let scene = Scene::start(THREE).await;
     let (id, other) = (scene.id, scene.harness.shard(2, 0));

@@ -1,4 +1,4 @@
-//! The request queue of one conversation at its shard owner. Requests are served strictly in order,
+//! The request queue of one conversation at its shard owner. Requests are served in order,
 //! so a request that has to wait blocks the later ones. Each request has a ticket, which matches
 //! the result of a store read to the request that needs it.
 
@@ -55,6 +55,12 @@ impl<T> RequestQueue<T> {
     #[must_use]
     pub fn has_issued(&self, ticket: u64) -> bool {
         ticket >> 32 == self.head_ticket >> 32
+    }
+
+    /// Returns the request that blocks the others, if any.
+    #[must_use]
+    pub fn first(&self) -> Option<&T> {
+        self.waiting.front()
     }
 
     /// Returns the request with this ticket if it is still waiting.

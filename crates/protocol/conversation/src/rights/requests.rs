@@ -170,7 +170,10 @@ impl Action {
             | Query::People { .. }
             | Query::MayAdd { .. }
             | Query::DeviceKeys { .. } => Self::LookUp,
-            Query::Entries { .. } | Query::Successors { .. } | Query::Unknown(_) => return None,
+            Query::Entries { .. }
+            | Query::Successors { .. }
+            | Query::Arrival { .. }
+            | Query::Unknown(_) => return None,
         })
     }
 }

@@ -215,6 +215,12 @@ pub enum Query {
         /// The user whose stream is queried.
         user: UserId,
     },
+    /// Holds the conversation's later requests until this shard knows of a move. An edge sends it
+    /// after a redirect, because a new owner of the destination has missed the announcement.
+    Arrival {
+        /// The [generation](crate::change::Home::generation) of the move.
+        generation: u64,
+    },
     /// Sent by a newer node. The owner rejects it with `unknown_type`.
     Unknown(Unknown),
 }
@@ -293,6 +299,7 @@ kinds! {
     17 => ConversationCount,
     18 => Leaves { after_ms, until_ms },
     19 => InboxEntry { candidates },
+    21 => Arrival { generation },
     49 => ChangesOf { user, after_ver },
     100 => Receipts { seq, since_ms },
     110 => Thread { root, before, after, limit },
