@@ -3951,7 +3951,7 @@ components:
       properties:
         auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
-        deactivated_count: {"type": "integer", "description": "How many of them are deactivated accounts. Absent if there are none.", "format": "int64", "minimum": 0}
+        deactivated_count: {"type": "integer", "description": "The number of deactivated members. Absent if there are none.", "format": "int64", "minimum": 0}
         join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The join policy."}
         joined: {"type": "boolean", "description": "Whether the caller is a member."}
         kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
@@ -3971,7 +3971,7 @@ components:
         auto_join: {"type": "boolean", "description": "Whether users join the group at their first sign-in."}
         avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
         conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
-        deactivated_count: {"type": "integer", "description": "How many of them are deactivated accounts. Only in the response to `GET`, and absent if there are none.", "format": "int64", "minimum": 0}
+        deactivated_count: {"type": "integer", "description": "The number of deactivated members. Only in the response to `GET`, and absent if there are none.", "format": "int64", "minimum": 0}
         durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
         encryption: {"$ref": "#/components/schemas/Encryption", "description": "Present if the conversation is end-to-end encrypted."}
         epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "format": "int64", "minimum": 0}
@@ -4226,7 +4226,7 @@ components:
       required: ["name", "member_count", "invited_by"]
       additionalProperties: true
       properties:
-        deactivated_count: {"type": "integer", "description": "How many of them are deactivated accounts. Absent if there are none.", "format": "int64", "minimum": 0}
+        deactivated_count: {"type": "integer", "description": "The number of deactivated members. Absent if there are none.", "format": "int64", "minimum": 0}
         invited_by: {"type": "string", "description": "The creator of the link."}
         member_count: {"type": "integer", "description": "The number of members.", "format": "int64", "minimum": 0}
         name: {"type": "string", "description": "The name of the group."}

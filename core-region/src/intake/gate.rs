@@ -214,6 +214,7 @@ fn check_query(
             | Query::InvitePreview { .. }
             | Query::May(_)
             | Query::Successors { .. }
+            | Query::CountMembers { .. }
             | Query::Arrival { .. }
             | Query::Details { .. }
             | Query::Listing { .. }

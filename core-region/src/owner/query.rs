@@ -185,6 +185,7 @@ fn plan(decider: &Decider, entry: &Entry, actor: Option<Actor>, query: Query, fr
         | Query::InvitePreview { .. }
         | Query::May(_)
         | Query::Successors { .. }
+        | Query::CountMembers { .. }
         | Query::Arrival { .. }
         | Query::MlsGroup
         | Query::DeviceKeys { .. }

@@ -23,6 +23,8 @@ pub(super) fn answer(
         Some(Ok(Answer::Noted))
     } else if let Query::Successors { if_owner } = query {
         Some(state.list_successors(actor, *if_owner, now_ms))
+    } else if let Query::CountMembers { users } = query {
+        Some(state.count_members(actor, users))
     } else if *query == Query::MlsGroup {
         Some(state.mls_group(decider.context(), actor, decider.open_fork()))
     } else if let Query::MayAdd { user } = query {

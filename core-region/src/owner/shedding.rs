@@ -132,6 +132,7 @@ fn is_read(request: &OwnerRequest) -> bool {
         Query::InvitePreview { .. }
         | Query::May(_)
         | Query::Successors { .. }
+        | Query::CountMembers { .. }
         | Query::Arrival { .. }
         | Query::Details { .. }
         | Query::MayAdd { .. }

@@ -298,6 +298,7 @@ impl Replica {
             | Query::InvitePreview { .. }
             | Query::May(_)
             | Query::Successors { .. }
+            | Query::CountMembers { .. }
             | Query::Arrival { .. }
             | Query::ChangesOf { .. }
             | Query::Details { .. }

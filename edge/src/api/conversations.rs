@@ -12,8 +12,9 @@ use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup};
 use wire::client::mls::{E2ee, Encryption};
 use wire::command::{Actor, Administration, Answer, Query, Refusal, UserCommand};
+use wire::limits::MEMBERS_PER_PAGE;
 use wire::users_may::Ability;
-use wire::{ClientMsgId, ConversationKind, ErrorCode, RegionId, UserId};
+use wire::{ClientMsgId, ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use super::group_ids::NewGroup;
 use super::{administration, directory, external_ids, naming, successors};
@@ -27,6 +28,8 @@ use crate::shared::Shared;
 
 /// Timeout for counting a user's conversations before a new one is created.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of users in one [`Query::CountMembers`].
+const USERS_PER_COUNT: usize = 2_048;
 pub(super) const VIEW: Query = Query::View { members_after: None };
 
 pub(super) fn group_payload(
@@ -39,6 +42,34 @@ pub(super) fn group_payload(
     let tenant = shared.env.world.tenancy(&user.actor.tenant);
     group.home_pinned |= tenant.is_some_and(|tenant| tenant.home.is_some());
     Ok((group, created))
+}
+
+/// Returns how many members of a conversation are deactivated, unless that is 0. Only those who may
+/// see its number of members may get the result.
+pub(super) async fn count_deactivated(
+    shared: &Shared,
+    actor: &Actor,
+    id: ConversationId,
+    member_count: u32,
+) -> Result<Option<u32>, Refusal> {
+    let (deactivated, tenant, mut total) = (&shared.auth.deactivated, &actor.tenant, 0);
+    // The shorter list travels, because it shares the link with sends.
+    let shorter = 1..=deactivated.count(tenant).min(MEMBERS_PER_PAGE);
+    if id.kind != ConversationKind::Channel && shorter.contains(&(member_count as usize)) {
+        let answer = shared.route.query(id, None, VIEW).await?;
+        let Answer::View { view, .. } = answer else { return Err(internal()) };
+        for member in &view.members {
+            total += u32::from(deactivated.contains(tenant, &member.user_id));
+        }
+    } else {
+        for users in deactivated.list(tenant).chunks(USERS_PER_COUNT) {
+            let query = Query::CountMembers { users: users.to_vec() };
+            let answer = shared.route.query(id, Some(actor.clone()), query).await?;
+            let Answer::MemberCount(count) = answer else { return Err(internal()) };
+            total += count;
+        }
+    }
+    Ok((total > 0).then_some(total))
 }
 
 /// Checks the encryption of a new conversation against its kind and the tenant's setting.
@@ -238,7 +269,9 @@ pub(crate) async fn view(
         }
         answer => answer,
     };
-    let (group, _) = group_payload(&shared, &user, answer)?;
+    let (mut group, _) = group_payload(&shared, &user, answer)?;
+    group.deactivated_count =
+        Box::pin(count_deactivated(&shared, &user.actor, id, group.member_count)).await?;
     shared.app_audit.record_read(&user.actor, id).await?;
     Ok(JsonResponse(group))
 }

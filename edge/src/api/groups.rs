@@ -19,7 +19,9 @@ use wire::directory::Catalog;
 use wire::limits::{DIRECTORY_PAGE_DEFAULT, DIRECTORY_PAGE_MAX};
 use wire::{ConversationId, ErrorCode};
 
-use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
+use super::conversations::{
+    charge_added_members, check_conversation_quota, count_deactivated, group_payload,
+};
 use super::{administration, directory, successors};
 use crate::admission::rates::RequestKind;
 use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, conversation};
@@ -82,15 +84,20 @@ async fn read_entry(
     is_admin: bool,
 ) -> Result<Option<GroupEntry>, Refusal> {
     let omitted = [ErrorCode::NotFound, ErrorCode::Forbidden];
-    let answer = shared.route.query(id, Some(actor.clone()), Query::Listing { is_admin });
-    let answer = tokio::time::timeout(LISTING_TIMEOUT, answer).await;
-    match answer.unwrap_or_else(|_| Err(unavailable())) {
-        Ok(Answer::View { view, .. }) if archive::is_view_of_archive(&view) => Ok(None),
-        Ok(Answer::View { view, .. }) => Ok(Some(GroupEntry::new(&view))),
-        Ok(_) => Err(internal()),
+    let read = async {
+        let answer = shared.route.query(id, Some(actor.clone()), Query::Listing { is_admin });
+        let Answer::View { view, .. } = answer.await? else { return Err(internal()) };
+        if archive::is_view_of_archive(&view) {
+            return Ok(None);
+        }
+        let deactivated_count = count_deactivated(shared, actor, id, view.member_count).await?;
+        Ok(Some(GroupEntry { deactivated_count, ..GroupEntry::new(&view) }))
+    };
+    let entry = tokio::time::timeout(LISTING_TIMEOUT, Box::pin(read)).await;
+    match entry.unwrap_or_else(|_| Err(unavailable())) {
         Err(refusal) if omitted.contains(&refusal.code) => Ok(None),
         Err(refusal) if refusal.code == ErrorCode::HomeUnavailable && !is_admin => Ok(None),
-        Err(refusal) => Err(refusal),
+        entry => entry,
     }
 }
 

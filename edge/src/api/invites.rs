@@ -18,7 +18,9 @@ use wire::revocation::{Grant, UNNUMBERED};
 use wire::{ErrorCode, InviteCode, UserId};
 
 use super::administration;
-use super::conversations::{charge_added_members, check_conversation_quota, group_payload};
+use super::conversations::{
+    charge_added_members, check_conversation_quota, count_deactivated, group_payload,
+};
 use super::creations::Attempt;
 use crate::admission::rates::RequestKind;
 use crate::extract::{Json, PathParam, PathParams, User, conversation};
@@ -98,7 +100,10 @@ pub(crate) async fn preview(
     PathParam(code): PathParam,
 ) -> Result<JsonResponse<InvitePreview>, Refused> {
     let code = parse(&shared, &user, &code)?;
-    Ok(JsonResponse(check_invite(&shared, &user.actor, &code).await?))
+    let preview = check_invite(&shared, &user.actor, &code).await?;
+    let count = count_deactivated(&shared, &user.actor, code.conversation, preview.member_count);
+    let deactivated_count = Box::pin(count).await?;
+    Ok(JsonResponse(InvitePreview { deactivated_count, ..preview }))
 }
 
 /// Checks that the actor can use a link. The group checks its creator's role, but only an edge can
@@ -120,7 +125,12 @@ async fn check_invite(
     {
         return Err(no_invite());
     }
-    Ok(InvitePreview { name: name.to_string(), member_count, invited_by: invited_by.to_string() })
+    Ok(InvitePreview {
+        name: name.to_string(),
+        member_count,
+        deactivated_count: None,
+        invited_by: invited_by.to_string(),
+    })
 }
 
 /// Returns whether a link's creator has been signed out everywhere since they created it.

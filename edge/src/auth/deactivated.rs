@@ -25,6 +25,14 @@ impl DeactivatedUsers {
         self.tenants.read().get(tenant).is_some_and(|users| users.contains_key(subject))
     }
 
+    pub(crate) fn list(&self, tenant: &TenantId) -> Vec<UserId> {
+        self.tenants.read().get(tenant).into_iter().flat_map(HashMap::values).cloned().collect()
+    }
+
+    pub(crate) fn count(&self, tenant: &TenantId) -> usize {
+        self.tenants.read().get(tenant).map_or(0, HashMap::len)
+    }
+
     pub(crate) fn has_any(&self, tenant: &TenantId) -> bool {
         self.tenants.read().contains_key(tenant)
     }

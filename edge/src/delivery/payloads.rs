@@ -202,6 +202,7 @@ pub(super) fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload
             })
             .collect(),
         member_count: view.member_count,
+        deactivated_count: None,
         members_next: view.members_next.as_ref().map(ToString::to_string),
         meta: Meta::of_group(&view.settings),
         settings: SettingsPayload::new(&view.settings, &view.pins),

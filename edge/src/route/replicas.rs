@@ -181,6 +181,7 @@ pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Restrictions { .. }
         | Answer::Invites(_)
         | Answer::Successors(_)
+        | Answer::MemberCount(_)
         | Answer::MlsGroup { .. }
         | Answer::Handshake(_)
         | Answer::DeviceKeys(_)

@@ -530,6 +530,7 @@ impl Homes {
             | Query::Badges
             | Query::ThreadStates { .. }
             | Query::MayAdd { .. }
+            | Query::CountMembers { .. }
             | Query::Arrival { .. }
             | Query::Unknown(_) => {
                 return Err(Refusal::new(wire::ErrorCode::UnknownType, "not known here"));

@@ -2670,7 +2670,7 @@ export interface components {
             avatar_media_id: string | null;
             /** @description The conversation id. */
             conversation_id: components["schemas"]["ConversationId"];
-            /** @description How many of them are deactivated accounts. Only in the response to `GET`, and absent if there are none. */
+            /** @description The number of deactivated members. Only in the response to `GET`, and absent if there are none. */
             deactivated_count?: number;
             /** @description The durability class of its messages. */
             durability: components["schemas"]["Durability"];
@@ -2821,7 +2821,7 @@ export interface components {
             auto_join: boolean;
             /** @description The conversation id. */
             conversation_id: components["schemas"]["ConversationId"];
-            /** @description How many of them are deactivated accounts. Absent if there are none. */
+            /** @description The number of deactivated members. Absent if there are none. */
             deactivated_count?: number;
             /** @description The join policy. */
             join_policy: components["schemas"]["JoinPolicy"];
@@ -3092,7 +3092,7 @@ export interface components {
          *     }
          */
         InvitePreview: {
-            /** @description How many of them are deactivated accounts. Absent if there are none. */
+            /** @description The number of deactivated members. Absent if there are none. */
             deactivated_count?: number;
             /** @description The creator of the link. */
             invited_by: string;

@@ -73,9 +73,20 @@ async fn a_deactivation_and_a_suspension_are_independent_also_after_a_restore() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_session_learns_of_a_deactivation_and_of_its_end() {
+async fn an_open_session_and_the_counts_of_members_show_a_deactivation_and_its_end() {
     let (_mesh, here, root) = start().await;
     let kim = here.join(&root, "kim").await;
+    // With this outsider, the tenant's list of deactivated accounts gets as long as a group's.
+    assert_eq!(root.deactivate(&here.join(&root, "lee").await, true).await, 200);
+    let mut paths = Vec::new();
+    for kind in ["group", "channel"] {
+        let body = json!({"name": kind, "kind": kind, "join_policy": "open", "members": [kim.id]});
+        let created = root.user.request_ok("POST", "/v1/groups", body).await;
+        let group = format!("/v1/groups/{}", text(&created["conversation_id"]));
+        let invite = root.user.request_ok("POST", &format!("{group}/invites"), json!({})).await;
+        let invite = format!("/v1/invites/{}", text(&invite["code"]));
+        paths.push([format!("/v1/groups?query={kind}"), group, invite]);
+    }
     let mut socket = root.user.connect().await;
     let watch = json!({"type": "presence.watch", "payload": {"user_ids": [kim.id]}});
     socket.send(watch).await.unwrap();
@@ -85,5 +96,15 @@ async fn an_open_session_learns_of_a_deactivation_and_of_its_end() {
         let profile = socket.next_of("user.updated").await["payload"].take();
         assert_eq!(profile["username"], "kim");
         assert_eq!(profile["deactivated"] == true, deactivated);
+        for [search, group, invite] in &paths {
+            let listed = eventually("the directory entry", || async {
+                root.user.get(search).await["groups"].get(0).cloned()
+            });
+            for counts in [listed.await, root.user.get(group).await, root.user.get(invite).await] {
+                assert_eq!(counts["member_count"], 2);
+                let expected = json!(deactivated.then_some(1));
+                assert_eq!(counts["deactivated_count"], expected, "{counts}");
+            }
+        }
     }
 }

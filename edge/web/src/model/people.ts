@@ -3,7 +3,6 @@
 
 import {
   type ClientEvent,
-  type GroupPayload,
   idList,
   type MePayload,
   type PatchMe,
@@ -116,9 +115,9 @@ export function isDeactivated(user: string): boolean {
   return profiles.value.get(user)?.deactivated ?? false;
 }
 
-/** Leaves out the deactivated members, as far as their profiles are cached. */
-export function activeCount({ member_count, members }: GroupPayload): number {
-  return member_count - members.filter(({ user_id }) => isDeactivated(user_id)).length;
+/** Returns the number of members without the deactivated ones. */
+export function activeCount(group: { member_count: number; deactivated_count?: number }): number {
+  return group.member_count - (group.deactivated_count ?? 0);
 }
 
 export function distinguishingHandle(user: string): string | undefined {

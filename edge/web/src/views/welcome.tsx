@@ -6,7 +6,7 @@ import { isEmbedded } from "../embed/host.ts";
 import { isDevLogin } from "../identity/account.ts";
 import { config } from "../identity/config.ts";
 import { toastOnError } from "../model/notices.ts";
-import { hasDirectory, nameOf } from "../model/people.ts";
+import { activeCount, hasDirectory, nameOf } from "../model/people.ts";
 import { may, mayCreate } from "../model/rights.ts";
 import { isAdmin } from "../model/roles.ts";
 import { paths } from "../route.ts";
@@ -113,7 +113,7 @@ export function Invitation({ code }: { code: string }) {
       {data ? (
         <>
           <p class="lead">{t.invitedBy(isolate(nameOf(data.invited_by)), isolate(data.name))}</p>
-          <p class="hint">{t.memberCount(data.member_count)}</p>
+          <p class="hint">{t.memberCount(activeCount(data))}</p>
           <Form action={t.joinAs(isolate(nameOf(me)))} onSubmit={join} />
         </>
       ) : (

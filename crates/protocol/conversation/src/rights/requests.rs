@@ -172,6 +172,7 @@ impl Action {
             | Query::DeviceKeys { .. } => Self::LookUp,
             Query::Entries { .. }
             | Query::Successors { .. }
+            | Query::CountMembers { .. }
             | Query::Arrival { .. }
             | Query::Unknown(_) => return None,
         })

@@ -192,6 +192,16 @@ impl Conversation {
         Ok(Answer::Successors(self.successors(now_ms)))
     }
 
+    /// Handles [`Query::CountMembers`](wire::command::Query::CountMembers).
+    ///
+    /// # Errors
+    /// Returns `not_found` unless the conversation exists in the actor's tenant.
+    pub fn count_members(&self, actor: &Actor, users: &[UserId]) -> Result<Answer, Refusal> {
+        self.facts_for(&actor.tenant)?;
+        let count = users.iter().filter(|user| self.role_of(user).is_some()).count();
+        Ok(Answer::MemberCount(u32::try_from(count).unwrap_or(u32::MAX)))
+    }
+
     /// Returns the member to promote, or `None` if an owner remains or nobody qualifies.
     fn heir(&self, excluded: &BTreeSet<&UserId>, now_ms: u64) -> Option<UserId> {
         let first = self.successors(now_ms).into_iter().find(|user| !excluded.contains(user));

@@ -34,6 +34,9 @@ pub struct GroupEntry {
     pub topic: Option<String>,
     /// The total number of members.
     pub member_count: u32,
+    /// The number of deactivated members. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deactivated_count: Option<u32>,
     /// Whether the caller is a member.
     pub joined: bool,
     /// The join policy.
@@ -54,6 +57,7 @@ impl GroupEntry {
             named_ms: view.named_ms,
             topic: settings.topic,
             member_count: view.member_count,
+            deactivated_count: None,
             joined: !view.members.is_empty(),
             join_policy: settings.join_policy,
             auto_join: settings.auto_join,

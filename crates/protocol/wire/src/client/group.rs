@@ -46,6 +46,10 @@ pub struct GroupPayload {
     pub first_seq: u64,
     /// The total number of members.
     pub member_count: u32,
+    /// The number of deactivated members. Only in the response to `GET`, and absent if
+    /// there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deactivated_count: Option<u32>,
     /// One page of members.
     pub members: Vec<MemberPayload>,
     /// Pass this as `members_after` to get the next page. Absent on the last page.

@@ -138,6 +138,9 @@ pub struct InvitePreview {
     pub name: String,
     /// The number of members.
     pub member_count: u32,
+    /// The number of deactivated members. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deactivated_count: Option<u32>,
     /// The creator of the link.
     pub invited_by: String,
 }

@@ -358,6 +358,8 @@ pub enum Answer {
     },
     /// Response to [`Query::ConversationCount`](super::Query::ConversationCount).
     ConversationCount(u32),
+    /// Response to [`Query::CountMembers`](super::Query::CountMembers).
+    MemberCount(u32),
     /// Response to [`Query::Leaves`](super::Query::Leaves): each conversation with the `ver` and
     /// the time of the leave. At most the latest [`SYNC_CHANGES`](crate::limits::SYNC_CHANGES).
     Leaves(Vec<(ConversationId, u64, u64)>),
@@ -562,6 +564,7 @@ kinds! {
     124 => Direct { conversation, is_new, blocks },
     125 => Named(user),
     140 => Successors(users),
+    142 => MemberCount(count),
     180 => Threads { threads, next },
     181 => ThreadStates(states),
     182 => FollowedThreads { threads, next },

@@ -221,6 +221,11 @@ pub enum Query {
         /// The [generation](crate::change::Home::generation) of the move.
         generation: u64,
     },
+    /// Counts the members among some users. The edge decides whether the actor may know that.
+    CountMembers {
+        /// The users to look for.
+        users: Vec<UserId>,
+    },
     /// Sent by a newer node. The owner rejects it with `unknown_type`.
     Unknown(Unknown),
 }
@@ -314,6 +319,7 @@ kinds! {
     121 => People { begins, limit; after },
     140 => Details { members_after },
     141 => Successors { if_owner },
+    142 => CountMembers { users },
     160 => Listing { is_admin },
     180 => Threads { before, limit },
     181 => ThreadStates { conversation, roots },

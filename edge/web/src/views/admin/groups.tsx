@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 import { http } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { hasDirectory, matches, nameOf } from "../../model/people.ts";
+import { activeCount, hasDirectory, matches, nameOf } from "../../model/people.ts";
 import { ta } from "../../text/admin.ts";
 import { isolate, t } from "../../text/language.ts";
 import { useFetch } from "../controls/answer.tsx";
@@ -54,7 +54,7 @@ function List({ query }: { query: string }) {
             key={id}
             picture={<GroupAvatar {...group} />}
             title={group.name}
-            facts={[t.memberCount(group.member_count), group.topic && isolate(group.topic)]}
+            facts={[t.memberCount(activeCount(group)), group.topic && isolate(group.topic)]}
             tags={[group.join_policy === "open" && ta.open, group.auto_join && ta.autoJoinTag]}
             onOpen={() => show(<Group id={id} onChange={reload} />)}
           />
@@ -159,7 +159,7 @@ function Members({ group, change }: { group: GroupPayload; change(body: ChangeMe
   return (
     <>
       <section>
-        <h3>{t.memberCount(group.member_count)}</h3>
+        <h3>{t.memberCount(activeCount(group))}</h3>
         {(query || group.members.length > MEMBERS_SHOWN) && field}
         <ul class="admin-members">
           {found.slice(0, limit).map(({ user_id: user, role }) => (

@@ -16,6 +16,7 @@ import {
   activeCount,
   ERASED,
   hasDirectory,
+  isDeactivated,
   presenceText,
   profile,
   watch,
@@ -93,7 +94,7 @@ function Outside({ group }: { group?: GroupPayload }) {
       <p class="lead" dir="auto">
         {group.topic}
       </p>
-      <p class="hint">{t.memberCount(group.member_count)}</p>
+      <p class="hint">{t.memberCount(activeCount(group))}</p>
       <Form action={t.join} onSubmit={join} />
       {!onlyConversation.value && <a href={paths.home}>{t.back}</a>}
     </div>
@@ -120,6 +121,11 @@ function Header({ conversation, details }: { conversation: Conversation; details
     () => watch(other ? [other] : participants(conversation)),
     [other, group?.member_count, !conversation.timeline.window.value],
   );
+  // A deactivation is no change of the group, so only the profiles show that its count is outdated.
+  const deactivated = group?.members.filter(({ user_id }) => isDeactivated(user_id)).length ?? 0;
+  useEffect(() => {
+    if (deactivated !== (group?.deactivated_count ?? 0)) conversation.refresh();
+  }, [deactivated]);
   const facts = [
     row && isPrivate(row) && t.privateGroup,
     group && t.memberCount(activeCount(group)),

@@ -5,7 +5,14 @@ import { useEffect } from "preact/hooks";
 import { http, me } from "../../connection/session.ts";
 import { chat, inbox } from "../../model/chat.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { nameOf, presenceText, profile, readDirectory, watch } from "../../model/people.ts";
+import {
+  activeCount,
+  nameOf,
+  presenceText,
+  profile,
+  readDirectory,
+  watch,
+} from "../../model/people.ts";
 import { may, mayWriteTo } from "../../model/rights.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
@@ -46,7 +53,7 @@ export function Groups() {
 }
 
 function Group(group: GroupEntry) {
-  const { conversation_id: id, name, topic, member_count } = group;
+  const { conversation_id: id, name, topic } = group;
   const row = inbox.row(id);
   const join = async () => openGroup(await http.post("/v1/groups/{id}/join", { path: { id } }));
   const summary = (
@@ -57,7 +64,7 @@ function Group(group: GroupEntry) {
           <bdi>{name}</bdi>
         </strong>
         <span class="hint excerpt">
-          {t.memberCount(member_count)}
+          {t.memberCount(activeCount(group))}
           {topic && " · "}
           <bdi>{topic}</bdi>
         </span>
