@@ -1164,7 +1164,7 @@ paths:
     get:
       operationId: readBackups
       tags: [compliance]
-      summary: Get the state of the scheduled backups (tenant admins)
+      summary: Get the state of the backup (tenant admins)
       parameters:
         - $ref: "#/components/parameters/HearthUser"
       responses:
@@ -3176,22 +3176,20 @@ components:
         - {"entries": [], "next": null}
     BackupsResponse:
       type: "object"
-      description: "Response to `GET /v1/backups`: the state of the scheduled backups of the tenant's zone, and of the renewal of the server's certificate."
+      description: "Response to `GET /v1/backups`: the state of the backup of the tenant's zone, and of the renewal of the server's certificate."
       required: ["configured"]
       additionalProperties: true
       properties:
         certificate_error: {"type": "string", "description": "Why the last renewal or reload of the certificate failed. Absent if it succeeded."}
-        configured: {"type": "boolean", "description": "Whether the server schedules backups itself."}
-        error: {"type": "string", "description": "Why the last finished attempt failed. Absent if it succeeded."}
-        external: {"type": "boolean", "description": "True in a deployment, where backups are left to a separate job whose state is not reported."}
-        interval_s: {"type": "integer", "description": "The seconds between backups.", "format": "int64", "minimum": 0}
-        last_attempt_ms: {"type": "integer", "description": "When the last attempt started, in Unix milliseconds.", "format": "int64", "minimum": 0}
-        last_success_ms: {"type": "integer", "description": "The time of the last complete backup, in Unix milliseconds.", "format": "int64", "minimum": 0}
-        next_attempt_ms: {"type": "integer", "description": "When the next attempt starts, in Unix milliseconds. Absent during an attempt.", "format": "int64", "minimum": 0}
+        configured: {"type": "boolean", "description": "Whether the zone has a backup destination."}
+        drill_error: {"type": "string", "description": "Present if that drill failed, or if the next one is overdue."}
+        error: {"type": "string", "description": "Why the backup has fallen behind. Absent while it works."}
+        last_drill_ms: {"type": "integer", "description": "When the server last tested a restore of the backup, in Unix milliseconds.", "format": "int64", "minimum": 0}
+        last_success_ms: {"type": "integer", "description": "Every change that was acknowledged before this time is at the destination. In Unix milliseconds.", "format": "int64", "minimum": 0}
         on_data_disk: {"type": "boolean", "description": "True if the destination is on the same file system as the data."}
         prune_error: {"type": "string", "description": "Why the last backup could not delete the expired ones."}
       examples:
-        - {"configured": true, "interval_s": 900, "last_attempt_ms": 1767225600000, "last_success_ms": 1767225600400, "next_attempt_ms": 1767226500000}
+        - {"configured": true, "last_drill_ms": 1767139200000, "last_success_ms": 1767225600400}
     BanEntry:
       type: "object"
       description: "A ban or mute that is in force."

@@ -75,7 +75,7 @@ pub struct EdgeOptions {
     pub origins: Origins,
     /// All configured edges, including those that are down. The web client may connect to them.
     pub configured_edges: EdgeUrls,
-    /// The state that `GET /v1/backups` reports.
+    /// The state that `GET /v1/backups` reports. That of other zones is read from their stores.
     pub backups: Backups,
     /// The development key of a local mesh. If set, loopback clients can get a token for any user.
     pub dev_login: Option<auth::DevIssuer>,

@@ -28,7 +28,7 @@ AuditLog:
 AuditPage:
   - {entries: [], next: null}
 BackupsResponse:
-  - {configured: true, interval_s: 900, last_success_ms: 1767225600400, last_attempt_ms: 1767225600000, next_attempt_ms: 1767226500000}
+  - {configured: true, last_success_ms: 1767225600400, last_drill_ms: 1767139200000}
 BanEntry:
   - {user_id: mallory, kind: mute, until_ms: 1767312000000, by: alice}
 BansResponse:

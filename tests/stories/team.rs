@@ -98,7 +98,7 @@ async fn a_team_starts_with_one_command_and_survives_the_loss_of_its_data_direct
     let ready = server.start(&args).await;
     assert!(ready["setup_code"].is_null() && ready["setup_url"].is_null());
     let failed = wait_for(&ann, "/v1/backups", |it| it["error"].is_string()).await;
-    assert!(failed["last_success_ms"].is_u64() && failed["interval_s"] == 1, "{failed}");
+    assert!(failed["last_success_ms"].is_u64(), "{failed}");
     let admin = text(&ready["regions"][0]["admin"]);
     assert!(http::counter(&admin, "hearth_backup_failures_total{zone=\"team\"}").await > 0);
     let report = server.run("hearth doctor").await;

@@ -925,7 +925,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Get the state of the scheduled backups (tenant admins) */
+        /** Get the state of the backup (tenant admins) */
         get: operations["readBackups"];
         put?: never;
         post?: never;
@@ -5343,32 +5343,26 @@ export interface components {
          */
         E2ee: "allowed" | "required" | "off";
         /**
-         * @description Response to `GET /v1/backups`: the state of the scheduled backups of the tenant's zone, and of the renewal of the server's certificate.
+         * @description Response to `GET /v1/backups`: the state of the backup of the tenant's zone, and of the renewal of the server's certificate.
          * @example {
          *       "configured": true,
-         *       "interval_s": 900,
-         *       "last_attempt_ms": 1767225600000,
-         *       "last_success_ms": 1767225600400,
-         *       "next_attempt_ms": 1767226500000
+         *       "last_drill_ms": 1767139200000,
+         *       "last_success_ms": 1767225600400
          *     }
          */
         BackupsResponse: {
             /** @description Why the last renewal or reload of the certificate failed. Absent if it succeeded. */
             certificate_error?: string;
-            /** @description Whether the server schedules backups itself. */
+            /** @description Whether the zone has a backup destination. */
             configured: boolean;
-            /** @description Why the last finished attempt failed. Absent if it succeeded. */
+            /** @description Present if that drill failed, or if the next one is overdue. */
+            drill_error?: string;
+            /** @description Why the backup has fallen behind. Absent while it works. */
             error?: string;
-            /** @description True in a deployment, where backups are left to a separate job whose state is not reported. */
-            external?: boolean;
-            /** @description The seconds between backups. */
-            interval_s?: number;
-            /** @description When the last attempt started, in Unix milliseconds. */
-            last_attempt_ms?: number;
-            /** @description The time of the last complete backup, in Unix milliseconds. */
+            /** @description When the server last tested a restore of the backup, in Unix milliseconds. */
+            last_drill_ms?: number;
+            /** @description Every change that was acknowledged before this time is at the destination. In Unix milliseconds. */
             last_success_ms?: number;
-            /** @description When the next attempt starts, in Unix milliseconds. Absent during an attempt. */
-            next_attempt_ms?: number;
             /** @description True if the destination is on the same file system as the data. */
             on_data_disk?: boolean;
             /** @description Why the last backup could not delete the expired ones. */

@@ -86,6 +86,7 @@ test("a failed backup is shown to admins in the chat", async ({ chat, team }) =>
     await rename(pathname, `${pathname}-${Date.now()}`);
     await writeFile(pathname, "");
   }).toPass();
+  await api.post("/v1/groups", { body: { name: "A change to back up", members: [] } });
   await expect.poll(() => api.get("/v1/backups")).toHaveProperty("error");
   const ann = await team.signIn(await chat.newDevice(), "ann");
   await expect(ann.page.getByRole("alert")).toContainText("The last backup failed");
@@ -95,12 +96,12 @@ test("a failed backup is shown to admins in the chat", async ({ chat, team }) =>
   await ann.checkWideAndNarrow("admin backups");
 });
 
-test("admins see failed maintenance, and no verdict on a deployment", async ({ chat, team }) => {
+test("admins see failed maintenance", async ({ chat, team }) => {
   await team.register("ann", "Ann Archer");
   const ann = await team.signIn(await chat.newDevice(), "ann");
   const json = {
-    configured: false,
-    external: true,
+    configured: true,
+    drill_error: "lacks messages",
     certificate_error: "no DNS",
     prune_error: "read-only",
   };
@@ -108,6 +109,28 @@ test("admins see failed maintenance, and no verdict on a deployment", async ({ c
   await ann.page.reload();
   await expect(ann.page.getByRole("alert")).toContainText("could not be renewed");
   await ann.page.getByRole("link", { name: "Details" }).click();
-  await expect(ann.main).toContainText(/no DNS.*separate job.*read-only/);
-  await expect(ann.main).not.toContainText("no backups");
+  await expect(ann.main).toContainText(/no DNS.*regular test.*lacks messages.*read-only/);
+});
+
+test("the list of people reaches the accounts beyond the first 10,000", async ({ chat, team }) => {
+  const api = await team.register("ann", "Ann Archer");
+  const bob = await team.register("bob", "Bob Baker");
+  const path = { user: (await bob.get("/v1/users/me")).user_id };
+  await api.patch("/v1/accounts/{user}", { path, body: { deactivated: true } });
+  const ann = await team.signIn(await chat.newDevice(), "ann");
+  // Each of these pages stands for 200 accounts.
+  await ann.page.context().route(/\/v1\/accounts\?/, async (route) => {
+    const url = new URL(route.request().url());
+    const page = Number(url.searchParams.get("cursor"));
+    url.searchParams.delete("cursor");
+    if (page === 50) return route.continue({ url: url.href });
+    const accounts = [{ user_id: `other-${page}`, username: `other-${page}`, roles: [] }];
+    return route.fulfill({ json: { accounts, next: String(page + 1) } });
+  });
+  await ann.administer("People");
+  await expect(ann.main.getByRole("button", { name: "Ann Archer" })).toContainText("Admin");
+  await ann.main.getByRole("searchbox").fill("bob");
+  await expect(ann.main).not.toContainText("other-1");
+  await ann.press("Show more");
+  await expect(ann.main.getByRole("button", { name: /bob/ })).toContainText("Deactivated");
 });

@@ -78,7 +78,7 @@ for (const name of ["Chromium", "Firefox"] as const) {
 
     await waitForBackup(server);
     await ann.press("Backups");
-    await ann.shows("The last backup succeeded");
+    await ann.shows("Changes are backed up within seconds");
     // A page reloads when it learns of a restore.
     await laptop.reloadsAfter(() => server.restore());
     await laptop.press("general");

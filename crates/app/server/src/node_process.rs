@@ -63,7 +63,6 @@ use store_cql::Scylla;
 use tasks::{Signal, Signals, Tasks};
 use tokio::sync::watch;
 use topology::Addresses;
-use wire::client::http::BackupsResponse;
 
 use self::config::{CoreConfig, EdgeConfig, Role};
 pub use self::config::{core_example, edge_example, services_example, worker_example};
@@ -443,8 +442,6 @@ impl Process {
         let (extra_origins, known_addresses) =
             (config.edge.origins.clone(), shared.addresses.subscribe());
         let configured = shared.addresses.subscribe();
-        let external = BackupsResponse { external: true, ..BackupsResponse::default() };
-        let backups = shared.context.world.zones.iter().map(|zone| (zone.id, external.clone()));
         let options = edge::EdgeOptions {
             tls: tls::read(&config.edge, &shared.context)?
                 .inspect(|tls| shared.expiries.set_edge(tls)),
@@ -462,7 +459,7 @@ impl Process {
             configured_edges: Arc::new(move || peers::configured_edges(&configured.borrow())),
             fetch: Some(crate::assembly::fetch),
             web: crate::pages::chat(),
-            backups: Arc::new(Mutex::new(backups.collect())),
+            backups: Arc::default(),
             dev_login: None,
             verifier: Arc::new(trust.verifier(&shared.context.world, &shared.context)?),
         };

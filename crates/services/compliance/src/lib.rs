@@ -8,6 +8,7 @@ mod api;
 mod archive;
 mod audit;
 pub mod backup_owner;
+pub mod backup_state;
 mod barrier;
 pub mod clock;
 pub mod cold;

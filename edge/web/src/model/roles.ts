@@ -22,6 +22,7 @@ const backups = signal<BackupsResponse | undefined>(undefined);
 export const serverProblem = computed(() => {
   if (backups.value?.error) return "backupFailed";
   if (backups.value?.certificate_error) return "renewalFailed";
+  if (backups.value?.drill_error) return "drillFailed";
   return backups.value?.prune_error ? "pruningFailed" : undefined;
 });
 

@@ -20,6 +20,7 @@ export const ar = {
   administration: "الإدارة",
   invitePeople: "دعوة أشخاص",
   renewalFailed: "تعذّر تجديد الشهادة.",
+  drillFailed: "لم تجتز النسخة الاحتياطية اختبارها الدوري.",
   pruningFailed: "تعذّر حذف النسخ الاحتياطية المنتهية.",
   backupFailed: "فشل آخر نسخ احتياطي.",
   signInNotices: {

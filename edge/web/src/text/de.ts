@@ -21,6 +21,7 @@ export const de = {
   administration: "Verwaltung",
   invitePeople: "Personen einladen",
   renewalFailed: "Das Zertifikat konnte nicht erneuert werden.",
+  drillFailed: "Das Backup hat seinen regelmäßigen Test nicht bestanden.",
   pruningFailed: "Abgelaufene Backups konnten nicht gelöscht werden.",
   backupFailed: "Das letzte Backup ist fehlgeschlagen.",
   signInNotices: {

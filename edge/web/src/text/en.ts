@@ -19,6 +19,7 @@ export const en = {
   administration: "Administration",
   invitePeople: "Invite people",
   renewalFailed: "The certificate could not be renewed.",
+  drillFailed: "The backup has not passed its regular test.",
   pruningFailed: "Expired backups could not be deleted.",
   backupFailed: "The last backup failed.",
   signInNotices: {

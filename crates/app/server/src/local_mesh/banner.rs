@@ -51,11 +51,8 @@ fn setup_links(setups: &[Setup]) -> io::Result<()> {
 }
 
 fn production(mesh: &LocalWorld, site: &Site, local: &LocalMesh, dir: &Path) -> io::Result<()> {
-    let interval_s = mesh.resources.backups.lock().values().find_map(|status| status.interval_s);
-    let backups = match interval_s {
-        Some(interval_s) => format!("every {interval_s} s"),
-        None => "none; add --backup-to URL".to_owned(),
-    };
+    let is_configured = mesh.resources.backups.lock().values().any(|status| status.configured);
+    let backups = if is_configured { "on" } else { "none; add --backup-to URL" };
     out::line(format_args!("\n  Listening on    {}", site.listen))?;
     out::line(format_args!("  Data directory  {}", dir.display()))?;
     out::line(format_args!("  Backups         {backups}"))?;

@@ -17,6 +17,7 @@ use region_cache::{RedisOptions, RegionCache};
 use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions, OpenReport};
 use topology::{Founding, World};
+use wire::client::http::BackupsResponse;
 use wire::{NodeId, NodeRole, RegionId, ZoneId};
 
 use super::certificates::{self, Certificates};
@@ -167,6 +168,8 @@ impl Resources {
             compliance.witnesses = decisions;
         }
         let open_edges = Mutex::default();
+        let backups =
+            world.zones.iter().map(|zone| (zone.id, BackupsResponse::default())).collect();
         let regional = world.regions.iter().map(|region| (region.id, RegionCache::in_process()));
         let regional = regional.collect();
         let redis = servers(&world, settings.redis)?;
@@ -186,7 +189,7 @@ impl Resources {
             verifier,
             site: settings.site.clone(),
             public_edge,
-            backups: Arc::default(),
+            backups: Arc::new(Mutex::new(backups)),
             dev_login: trust.dev.clone().filter(|_| settings.dev_login),
             trust,
             store,

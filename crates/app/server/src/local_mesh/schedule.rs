@@ -117,7 +117,6 @@ impl Schedule {
             self.check(Box::pin(check_destination(&self.to, resources, zone))).await?;
             update(resources, zone, |status| {
                 status.configured = true;
-                status.interval_s = Some(self.interval.as_secs());
                 status.last_success_ms = self.history.last_success_ms.get(&zone.name).copied();
             });
         }
@@ -159,9 +158,6 @@ impl Schedule {
             } else {
                 backoff.next_pause().min(self.interval)
             };
-            for status in resources.backups.lock().values_mut() {
-                status.next_attempt_ms = Some(unix_ms() + pause.as_millis() as u64);
-            }
             tokio::time::sleep(pause).await;
         }
     }
@@ -177,10 +173,6 @@ impl Schedule {
         };
         let mut is_complete = true;
         for zone in &resources.world.zones {
-            update(resources, zone, |status| {
-                status.last_attempt_ms = Some(unix_ms());
-                status.next_attempt_ms = None;
-            });
             let outcome = self.back_up(resources, zone, options.clone()).await;
             let error = outcome.err().map(|error| concise(error).to_string());
             if let Some(error) = &error {

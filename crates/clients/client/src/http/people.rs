@@ -32,7 +32,7 @@ impl Http {
         self.get("/v1/limits").await
     }
 
-    /// Fetches the state of the scheduled backups. Requires a tenant admin.
+    /// Fetches the state of the backup. Requires a tenant admin.
     ///
     /// # Errors
     /// See [`HttpError`].

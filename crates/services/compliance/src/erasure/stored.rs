@@ -75,6 +75,7 @@ impl Handler for StoredLists {
     async fn call(&self, call: Call) -> Result<Reply, Refusal> {
         // Their query parameters are not those of a poll.
         match call.operation() {
+            "backups" => return crate::backup_state::serve(&self.0, call).await,
             "paused_invites" => return service::paused_invites::list(&self.0, call).await,
             "resume_invite" => return service::paused_invites::resume(&self.0, call).await,
             _ => {}

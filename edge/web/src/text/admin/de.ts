@@ -24,7 +24,7 @@ export const de = {
       "Gelöschte Personen und Gruppen werden erst für alle ausgeblendet und dann aus dem Speicher entfernt.",
     holds:
       "Eine Sicherung bewahrt eine Kopie von Unterhaltungen auf, auch wenn Nachrichten gelöscht werden. Mitglieder erfahren davon nichts.",
-    backups: "Regelmäßige Kopien von Nachrichten, Dateien und Konten.",
+    backups: "Laufende Kopien von Nachrichten, Dateien und Konten.",
     audit: "Wer was getan hat, das Neueste zuerst. Wähle einen Eintrag, um das Original zu sehen.",
   },
 
@@ -150,21 +150,17 @@ export const de = {
     "Nur Personen mit der Rolle Compliance erfahren, dass diese Kopie eine Löschung überdauert.",
 
   // Backups
-  noBackups: "Dieser Server plant keine Backups.",
+  noBackups: "Dieser Server erstellt keine Backups.",
   noBackupsHint:
-    "Backups eines separaten Jobs erscheinen hier nicht. Ein einzelner Server plant sie, wenn du ihn mit einem Ziel startest:",
-  externalBackups:
-    "In dieser Installation ist ein separater Job für Backups zuständig. Dein Betreiber kann ihren Stand prüfen.",
+    "Gehen seine Daten verloren, lässt sich nichts wiederherstellen. Bitte deinen Betreiber, ein Backup-Ziel festzulegen.",
   backupsOnDataDisk:
     "Die Backups liegen auf demselben Laufwerk wie die Daten und gingen mit ihm verloren. Prüfe, ob das Backup-Laufwerk eingehängt ist.",
-  backupSucceeded: "Das letzte Backup war erfolgreich.",
+  backupSucceeded: "Änderungen werden innerhalb von Sekunden gesichert.",
   firstBackupPending: "Das erste Backup ist noch nicht fertig.",
   backupRetries:
     "Der Server versucht es automatisch erneut, der Chat läuft weiter. Prüfe, ob das Ziel erreichbar ist und Platz hat.",
-  lastBackup: "Letztes gutes Backup",
-  lastAttempt: "Letzter Versuch",
-  nextAttempt: "Nächster Versuch",
-  interval: "Abstand",
+  lastBackup: "Gesichert bis",
+  lastDrill: "Letzter Test der Wiederherstellung",
   never: "Bisher nicht",
 
   // The audit log

@@ -24,7 +24,7 @@ export const en = {
       "Erased people and groups are first hidden from everyone, and then purged from storage.",
     holds:
       "A hold keeps a copy of conversations, even if their messages are deleted. Members are not notified.",
-    backups: "Scheduled copies of messages, files and accounts.",
+    backups: "Continuous copies of messages, files and accounts.",
     audit: "Who did what, newest first. Select an entry to see its original record.",
   },
 
@@ -149,21 +149,17 @@ export const en = {
     "Only people with the compliance role learn that an erasure has left this copy.",
 
   // Backups
-  noBackups: "This server schedules no backups.",
+  noBackups: "This server makes no backups.",
   noBackupsHint:
-    "Backups by a separate job are not shown here. To schedule them on a single server, start it with a destination:",
-  externalBackups:
-    "In this deployment, backups are the task of a separate job. Your operator can check their state.",
+    "If its data is lost, nothing can be restored. Ask its operator to set a backup destination.",
   backupsOnDataDisk:
     "The backups are on the same disk as the data, and would be lost with it. Check that the backup disk is mounted.",
-  backupSucceeded: "The last backup succeeded.",
+  backupSucceeded: "Changes are backed up within seconds.",
   firstBackupPending: "The first backup has not finished yet.",
   backupRetries:
     "The server retries automatically, and chat continues. Check that the destination is reachable and has space.",
-  lastBackup: "Last good backup",
-  lastAttempt: "Last attempt",
-  nextAttempt: "Next attempt",
-  interval: "Interval",
+  lastBackup: "Backed up until",
+  lastDrill: "Last test of a restore",
   never: "None yet",
 
   // The audit log

@@ -1,21 +1,22 @@
-// The state of the server's scheduled backups, and a failed renewal of its certificate.
+// The state of the backup and its drills, and a failed renewal of the server's certificate.
 
 import type { BackupsResponse } from "@hearth/client";
 import { refreshBackups } from "../../model/roles.ts";
 import { ta } from "../../text/admin.ts";
 import { t } from "../../text/language.ts";
-import { formatDate, formatDuration } from "../../text/time.ts";
+import { formatDate } from "../../text/time.ts";
 import { useFetch } from "../controls/answer.tsx";
 import { Icon } from "../controls/icon.tsx";
 
 export function Backups() {
   const { data, status } = useFetch(refreshBackups, (backups) => Boolean(backups?.configured));
   if (!data) return status;
-  const { certificate_error, prune_error, on_data_disk, external } = data;
+  const { certificate_error, drill_error, prune_error, on_data_disk } = data;
   return (
     <>
       {certificate_error && <Notice text={t.renewalFailed} error={certificate_error} />}
-      {external ? <Notice text={ta.externalBackups} /> : <Schedule data={data} />}
+      <Progress data={data} />
+      {drill_error && <Notice text={t.drillFailed} error={drill_error} />}
       {prune_error && <Notice text={t.pruningFailed} error={prune_error} />}
       {on_data_disk && <Notice text={ta.backupsOnDataDisk} />}
     </>
@@ -34,7 +35,7 @@ function Notice({ text, error }: { text: string; error?: string }) {
   );
 }
 
-function Schedule({ data }: { data: BackupsResponse }) {
+function Progress({ data }: { data: BackupsResponse }) {
   if (!data.configured)
     return (
       <div class="entry">
@@ -43,16 +44,13 @@ function Schedule({ data }: { data: BackupsResponse }) {
           {ta.noBackups}
         </p>
         <p>{ta.noBackupsHint}</p>
-        <samp dir="ltr">hearth up --url {location.origin} --backup-to URL</samp>
       </div>
     );
-  const { error, interval_s, last_success_ms, last_attempt_ms, next_attempt_ms } = data;
+  const { error, last_success_ms, last_drill_ms } = data;
   const progress = last_success_ms ? ta.backupSucceeded : ta.firstBackupPending;
   const facts = [
     [ta.lastBackup, last_success_ms ? formatDate(last_success_ms) : ta.never],
-    [ta.lastAttempt, last_attempt_ms ? formatDate(last_attempt_ms) : ta.never],
-    [ta.nextAttempt, next_attempt_ms ? formatDate(next_attempt_ms) : ta.protectionStates.pending],
-    [ta.interval, formatDuration(interval_s ?? 0)],
+    [ta.lastDrill, last_drill_ms ? formatDate(last_drill_ms) : ta.never],
   ];
   return (
     <div class="entry">

@@ -7,7 +7,7 @@ import { account, http, me, scoped } from "../../connection/session.ts";
 import { config } from "../../identity/config.ts";
 import { inbox } from "../../model/chat.ts";
 import { namedUsers, nameOf } from "../../model/people.ts";
-import { isAdmin } from "../../model/roles.ts";
+import { ifAllowed, isAdmin } from "../../model/roles.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { readStored } from "../../storage/local.ts";
 import { ta } from "../../text/admin.ts";
@@ -40,8 +40,14 @@ export function hasAccounts(): boolean {
   return config.value?.accounts?.includes(tenant()) ?? false;
 }
 
-export function readAccounts() {
-  return readAll(readAccountPage);
+/** Reads up to 10,000 accounts, because the server cannot search them. */
+export function readAccounts(cursor?: string) {
+  return readPages(readAccountPage, cursor);
+}
+
+/** Resolves to `undefined` for a user of an identity provider. */
+export async function readAccount(user: string) {
+  if (hasAccounts()) return ifAllowed(http.get("/v1/accounts/{user}", { path: { user } }));
 }
 
 async function readAccountPage(cursor?: string) {
@@ -56,21 +62,21 @@ async function readUserPage(cursor?: string) {
 }
 
 export async function readSuspensions() {
-  const suspensions = await readAll(async (cursor) => {
+  const { items } = await readPages(async (cursor) => {
     const page = await http.get("/v1/moderation/suspensions", { query: { cursor } });
     return { items: page.suspensions, next: page.next };
   });
-  return { suspensions };
+  return { suspensions: items };
 }
 
-async function readAll<T>(read: ReadPage<T>): Promise<T[]> {
-  let page = await read();
-  const all = [...page.items];
+async function readPages<T>(read: ReadPage<T>, cursor?: string) {
+  let page = await read(cursor);
+  const items = [...page.items];
   for (let count = 1; page.next && count < PAGES_MAX; count++) {
     page = await read(page.next);
-    all.push(...page.items);
+    items.push(...page.items);
   }
-  return all;
+  return { items, next: page.next };
 }
 
 export function subjectName(subject: string): string {
@@ -115,7 +121,7 @@ async function indexWanted(): Promise<void> {
     indexSubjects([me, ...namedUsers()]),
     http.get("/v1/bots").then(({ bots }) => indexUsers(bots)),
     readSuspensions().then(({ suspensions }) => indexUsers(suspensions)),
-    readAll(readErasures),
+    readPages(readErasures),
   ]);
   await Promise.allSettled(scans.map((resume) => resume()));
   indexedMs = Date.now();

@@ -5,7 +5,7 @@ import { useState } from "preact/hooks";
 import { http, me } from "../../connection/session.ts";
 import { hasFeature } from "../../identity/config.ts";
 import { toastOnError } from "../../model/notices.ts";
-import { ifAllowed, TENANT_ROLES } from "../../model/roles.ts";
+import { TENANT_ROLES } from "../../model/roles.ts";
 import { ta } from "../../text/admin.ts";
 import { isolate, t } from "../../text/language.ts";
 import { formatDate } from "../../text/time.ts";
@@ -15,7 +15,7 @@ import { Form, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
 import { Erase, showArchive } from "./erasures.tsx";
 import { SecretLink } from "./invitations.tsx";
-import { hasAccounts } from "./names.ts";
+import { readAccount } from "./names.ts";
 import { SuspensionFields } from "./reports.tsx";
 
 interface Props {
@@ -31,9 +31,7 @@ export function Person(listed: Props) {
   const { user, name, suspension } = listed;
   // The list of people loads only the first accounts.
   const { data: account = listed.account } = useFetch(async () =>
-    !listed.account && hasAccounts()
-      ? ifAllowed(http.get("/v1/accounts/{user}", { path: { user } }))
-      : undefined,
+    listed.account ? undefined : readAccount(user),
   );
   const props = { ...listed, account };
   return (

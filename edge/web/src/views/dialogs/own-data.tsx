@@ -100,10 +100,11 @@ export function DeleteAccount() {
 
 async function isLastAdmin(): Promise<boolean> {
   if (!account.username || !isAdmin.value) return false;
-  const admins = (await readAccounts()).filter(
+  const { items, next } = await readAccounts();
+  const admins = items.filter(
     ({ roles, deactivated }) => roles.includes("tenant_admin") && !deactivated,
   );
-  return admins.length === 1 && admins[0]?.user_id === me;
+  return !next && admins.length === 1 && admins[0]?.user_id === me;
 }
 
 /** Blocks its form until the user has typed a word, because an erasure cannot be undone. */
