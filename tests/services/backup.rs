@@ -229,6 +229,10 @@ async fn a_busy_deployment_is_restored_from_a_bucket_into_new_keyspaces_and_buck
     assert_fails(backup("create", "--to", "eu"), "zone eu").await;
     assert!(!s3.bucket_dir("backups").join("a/b/eu").exists());
     succeeds(backup("verify", "--from", "global")).await;
+    succeeds(backup("drill", "--from", "global")).await;
+    let admin = deployment.token("demo", "root", &["tenant_admin"]);
+    let state = http::get(&deployment.edges_from(2)[0], "/v1/backups", &admin).await.body;
+    assert!(state["configured"] == true && state["last_success_ms"].is_u64(), "{state}");
     assert_fails(backup("restore", "--from", "global"), "not empty").await;
 
     deployment.nodes.iter().for_each(|node| node.kill());

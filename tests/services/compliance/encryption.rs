@@ -127,6 +127,11 @@ async fn an_encrypted_zone_stores_no_plaintext_across_rotations_and_a_crash() {
     before.assert_readable(&ann).await;
     after.assert_readable(&ann).await;
     after.assert_exported(mesh.command(&[]), &[]).await;
+
+    let backups = tempfile::tempdir().unwrap();
+    let url = backups.path().to_str().unwrap();
+    mesh.run_ok(&["backup", "create", "--zone", "global", "--to", url]);
+    assert!(mesh.run_ok(&["backup", "drill", "--from", url]).contains("restored and checked"));
 }
 
 /// Reads the key version from the header of a stored file.

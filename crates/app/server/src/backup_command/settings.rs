@@ -4,15 +4,38 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use backup::{Backup, Settings};
+use backup::{Backup, Check, Settings};
+use clap::Args;
+use control_api::out;
+use serde_json::json;
 
+use super::selection::Selection;
 use crate::local_mesh::backups::{STREAM_KEY, WORLD, generated_key, read_settings};
 
 const KMS: &str = "kms.toml";
 
+#[derive(Args, Debug)]
+pub struct Extract {
+    #[command(flatten)]
+    selection: Selection,
+    /// Directory for the files. No existing file is overwritten
+    #[arg(long, value_name = "DIR")]
+    out: PathBuf,
+}
+
+pub(super) async fn run(options: Extract) -> anyhow::Result<()> {
+    let chosen = Box::pin(options.selection.open(Check::Sizes)).await?;
+    let paths = Box::pin(extract(&chosen, &options.out)).await?;
+    if options.selection.source.json {
+        let files: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+        return Ok(out::json(&json!({ "files": files }))?);
+    }
+    Ok(paths.iter().try_for_each(|path| out::line(format_args!("wrote {}", path.display())))?)
+}
+
 /// Writes the files into `dir`, and returns their paths. Writes nothing if one of them exists with
 /// other content.
-pub(super) async fn extract(backups: &[Backup], dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
+async fn extract(backups: &[Backup], dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut saved = read_settings(&Vec::from_iter(backups)).await?;
     let mut files: Settings =
         [WORLD, STREAM_KEY, KMS].into_iter().filter_map(|name| saved.remove_entry(name)).collect();

@@ -57,6 +57,8 @@ pub(crate) struct LocalData {
     founding: Founding,
     store: Arc<Embedded>,
     services: Services,
+    /// Takes the place of the directory's own `kms.toml`.
+    kms: Option<Kms>,
     /// See [`witnesses::may_be_snapshot`].
     is_snapshot: bool,
     /// The lock of the directory, unless a mesh in this process holds it.
@@ -108,6 +110,7 @@ impl LocalData {
             founding,
             store: resources.store.clone(),
             services: resources.services.clone().with_defaults(),
+            kms: None,
             is_snapshot: false,
             lock: None,
         })
@@ -159,6 +162,7 @@ impl LocalData {
             founding,
             store,
             services,
+            kms: None,
             is_snapshot,
             lock: Some(data),
         })
@@ -174,6 +178,10 @@ impl LocalData {
         let region = zone.regions.iter().copied().find(|it| replica::is_open(store, *it));
         let region = region.context("no region of the zone is up")?;
         let (egress, generated_keys) = (services.egress_client(world)?, Some(LocalMesh::keys(dir)));
+        let kms = match &self.kms {
+            Some(kms) => Kms { generated_keys, ..kms.clone() },
+            None => Kms { file: dir.join(KMS), generated_keys, egress },
+        };
         let mut access = ZoneAccess {
             world: world.clone(),
             founding: self.founding.clone(),
@@ -181,7 +189,7 @@ impl LocalData {
             region,
             raw: store.store(region),
             bulk: store.bulk(region, zone.id),
-            kms: Kms { file: dir.join(KMS), generated_keys, egress },
+            kms,
             places: Vec::new(),
             ledgers: Vec::new(),
         };
@@ -261,11 +269,32 @@ fn setting_names(zone: &str) -> Vec<String> {
     SETTINGS.iter().map(ToString::to_string).chain([generated_key(zone)]).collect()
 }
 
+/// The settings of a restore that do not come from the backup.
+pub(crate) struct Setup {
+    pub(crate) services: Services,
+    /// For a drill, the KMS of the original mesh.
+    pub(crate) kms: Option<Kms>,
+}
+
+/// Returns the KMS of a data directory, if it has a `kms.toml`.
+pub(crate) fn kms_of(dir: &Path) -> anyhow::Result<Option<Kms>> {
+    let file = dir.join(KMS);
+    if !file.exists() {
+        return Ok(None);
+    }
+    let services = of_local_mesh(Services::read(ExternalFiles::load(dir)?.services.as_deref())?);
+    // A directory that is being prepared for a restore has only the keys.
+    let text = config::text::read(dir.join(WORLD)).unwrap_or_default();
+    let egress =
+        services.egress_client(&World::parse(&text).unwrap_or_else(|_| World::default_world()))?;
+    Ok(Some(Kms { file, generated_keys: None, egress }))
+}
+
 /// Restores verified backups into an empty data directory, or completes an interrupted restore.
 /// A drill calls `inspect` for each zone, and leaves a directory that cannot be started.
 pub(crate) async fn restore(
     dir: &Path,
-    services: Services,
+    Setup { services, kms }: Setup,
     backups: &[Backup],
     options: &backup::RestoreOptions,
     mut inspect: impl AsyncFnMut(&ZoneAccess, &Backup) -> anyhow::Result<()>,
@@ -315,7 +344,8 @@ pub(crate) async fn restore(
     for (name, content) in &settings {
         auth::private::create(&dir.join(name), content).with_context(|| name.clone())?;
     }
-    let target = LocalData::open(data, LoadedWorld { world, text, founding }, services)?;
+    let mut target = LocalData::open(data, LoadedWorld { world, text, founding }, services)?;
+    target.kms = kms;
     let mut zones = Vec::new();
     for backup in backups {
         zones.push((target.zone(&backup.manifest().zone, Purpose::Restore).await?.0, backup));
