@@ -29,7 +29,10 @@ replace() { # MODE GROUP SOURCE TARGET
 put() { # MODE GROUP SOURCE TARGET
     record=/var/lib/hearth-install$4
     installed=$(cat "$record" 2>/dev/null) || installed=
-    if [ ! -f "$4" ] || { [ "$(checksum "$4")" = "$installed" ] && ! cmp -s "$3" "$4"; }; then
+    present=$([ ! -f "$4" ] || checksum "$4")
+    # The renewal of a certificate is no edit.
+    case $4 in */node.pem | */node.key.pem) present=$installed ;; esac
+    if [ ! -f "$4" ] || { [ "$present" = "$installed" ] && ! cmp -s "$3" "$4"; }; then
         replace "$@"
     elif cmp -s "$3" "$4"; then
         chmod "$1" "$4" && chown "root:$2" "$4"
@@ -63,7 +66,11 @@ if [ -d systemd ]; then
     [ ! -d /run/systemd/system ] || systemctl daemon-reload
 fi
 for role in core edge worker; do
-    [ ! -f $role.toml ] || put_all hearth-$role /etc/hearth $role $role.toml
+    [ -f $role.toml ] || continue
+    put 600 root $role-issuer.pem /etc/hearth/$role-issuer.pem
+    put_all hearth-$role /etc/hearth $role $role.toml
+    # The folder may be older than its certificate's lifetime.
+    /usr/local/bin/hearth admin ca auto-renew --once --issuer /etc/hearth/$role-issuer.pem --out /etc/hearth/$role
 done
 for database in cassandra scylla; do
     [ -d $database ] || continue

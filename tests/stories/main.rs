@@ -9,6 +9,7 @@ mod app;
 mod attacks;
 mod bench;
 mod catch_up;
+mod certificates;
 mod channels;
 mod chat;
 mod console;

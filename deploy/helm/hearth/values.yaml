@@ -65,8 +65,10 @@ secrets:
   store: ""
 
 mesh:
-  # Each role reads tls.crt, tls.key and ca.crt from the Secret PREFIX-REGION-ROLE-tls. Create these
-  # yourself, or let cert-manager issue and renew them.
+  # A sidecar renews each pod's certificate with issuer.pem from the Secret PREFIX-REGION-ROLE-issuer,
+  # which also has ca.pem. If this is false or cert-manager is enabled, each role instead reads
+  # tls.crt, tls.key and ca.crt from the Secret PREFIX-REGION-ROLE-tls.
+  autoRenew: true
   certManager:
     enabled: false
     issuerRef: { kind: Issuer, name: hearth-mesh }

@@ -152,7 +152,7 @@ pub(crate) fn check_region_health(health: &RegionHealth, hint: &str) -> Check {
 pub(crate) fn check_expiry(subject: &str, expires_at: u64, lifetime_s: u64) -> Check {
     /// Fewer days suggest that the renewal has failed.
     const DAYS_MIN: u64 = 14;
-    let hint = "renew the certificate, or the intermediate or CA if that expires first";
+    let hint = "find out why it was not renewed: see docs/runbooks/certificate-expiring.md";
     let Some(left) = expires_at.checked_sub(tasks::clock::unix_time().as_secs()) else {
         return Check::failed("certificates", format!("{subject} has expired"), hint);
     };

@@ -41,8 +41,7 @@ const EXAMPLE: &str = include_str!("../../../../deploy/init/plan.toml");
 /// units and database settings
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  hearth init --example > plan.toml\n  hearth init plan.toml --out mesh\n\nRun it again after each change to the plan. It keeps the keys, renews certificates in the \
-        last third of their validity, and prints what to do next."
+    after_help = "Examples:\n  hearth init --example > plan.toml\n  hearth init plan.toml --out mesh\n\nRun it again after each change to the plan. It keeps the keys, and prints what to do next."
 )]
 pub struct Options {
     /// The plan: a world file that also lists the hosts
@@ -54,8 +53,8 @@ pub struct Options {
     /// Print an example plan
     #[arg(long, exclusive = true)]
     example: bool,
-    /// Validity period of new node certificates, in days
-    #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    /// Validity period of new node certificates and of their renewals, in days
+    #[arg(long, default_value_t = crate::renewal::DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
     /// Overwrite edited files, replace missing secrets, and accept changes that a deployment with
     /// data would refuse

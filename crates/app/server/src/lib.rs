@@ -15,6 +15,7 @@
 //! | [`doctor_command`], `doctor` | test everything that a node depends on |
 //! | [`init_command`] | `hearth init`: the files of every machine of a deployment |
 //! | [`authority`] | stores the certificate authority of a mesh |
+//! | [`renewal`] | renews a node's certificate on its machine |
 //! | [`backup_command`], [`encryption_command`], [`export_command`], [`region_command`], [`schema_command`] | the commands that connect directly to the store |
 //!
 //! This is the only crate that depends on all services. Messages never pass through its code, so
@@ -41,6 +42,7 @@ mod pages;
 pub mod process_command;
 pub mod region_command;
 mod reload;
+pub mod renewal;
 mod residency;
 pub mod schema_command;
 mod services;

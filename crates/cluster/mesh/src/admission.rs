@@ -81,17 +81,16 @@ impl Admission {
         self.allowlist.as_ref().is_none_or(|allowlist| allowlist.contains(node))
     }
 
-    /// Checks a node against the allowlist and its certificate against the revocation list.
+    /// Checks a node against the allowlist and its certificate and issuer against the revocation list.
     pub(crate) fn check(
         &self,
         node: &NodeId,
-        certificate: Option<&CertificateDer<'_>>,
+        chain: &[CertificateDer<'_>],
     ) -> Result<(), NotAdmitted> {
         if !self.allows(node) {
             return Err(NotAdmitted::NotListed(node.clone()));
         }
-        let serial = certificate.and_then(|certificate| proof::serial_of(certificate).ok());
-        match serial.filter(|serial| self.revoked.contains(serial)) {
+        match proof::serials_of(chain).find(|serial| self.revoked.contains(serial)) {
             Some(serial) => Err(NotAdmitted::Revoked { node: node.clone(), serial }),
             None => Ok(()),
         }
@@ -120,13 +119,13 @@ mod tests {
     fn unlisted_nodes_and_revoked_certificates_are_rejected() {
         let node: NodeId = "r1/core/1".parse().unwrap();
         let pem = MeshCa::create().unwrap().issue(&node).unwrap();
-        let leaf = pem.chain.first();
+        let leaf = &pem.chain;
         assert_eq!(Admission::default().check(&node, leaf), Ok(()));
         let mut admission = Admission { allowlist: Some(BTreeSet::new()), ..Admission::default() };
         assert_eq!(admission.check(&node, leaf), Err(NotAdmitted::NotListed(node.clone())));
         admission.allowlist = Some([node.clone()].into());
         assert_eq!(admission.check(&node, leaf), Ok(()));
-        admission.revoked.insert(proof::serial_of(leaf.unwrap()).unwrap());
+        admission.revoked.insert(proof::serial_of(&leaf[0]).unwrap());
         assert!(matches!(admission.check(&node, leaf), Err(NotAdmitted::Revoked { .. })));
     }
 }

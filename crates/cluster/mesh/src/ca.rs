@@ -17,7 +17,7 @@ use wire::{NodeId, NodePattern};
 
 use crate::proof::{self, IdentityError};
 
-/// CA certificates and in-memory node certificates are valid from 2024 until this year.
+/// CAs, issuers and in-memory node certificates are valid from 2024 until this year.
 /// Certificates issued for files expire sooner; see [`MeshCa::issue_pem`].
 const VALID_UNTIL_YEAR: i32 = 2050;
 /// Certificates are backdated by this much to tolerate clock skew.
@@ -29,13 +29,19 @@ pub enum CaError {
     /// A key or certificate could not be generated, or could not be parsed from PEM.
     #[error("mesh authority: {0}")]
     Rcgen(#[from] rcgen::Error),
+    /// A node's issuer is malformed, or names no node.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// A node's own certificate was given in place of its issuer.
+    #[error("this is a node's certificate, not its issuer")]
+    NotAnIssuer,
 }
 
 /// The mesh's certificate authority. Anyone with its key can impersonate any node.
 pub struct MeshCa {
-    issuer: Issuer<'static, KeyPair>,
-    cert: CertificateDer<'static>,
-    cert_pem: String,
+    pub(crate) issuer: Issuer<'static, KeyPair>,
+    pub(crate) cert: CertificateDer<'static>,
+    pub(crate) cert_pem: String,
 }
 
 impl MeshCa {
@@ -47,7 +53,7 @@ impl MeshCa {
         let key = KeyPair::generate_for(&PKCS_ED25519)?;
         let mut params = validity(CertificateParams::default());
         params.distinguished_name.push(DnType::CommonName, "hearth mesh");
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let cert = params.self_signed(&key)?;
         Ok(Self {
@@ -130,7 +136,7 @@ impl fmt::Debug for MeshCa {
     }
 }
 
-fn validity(mut params: CertificateParams) -> CertificateParams {
+pub(crate) fn validity(mut params: CertificateParams) -> CertificateParams {
     params.not_before = rcgen::date_time_ymd(2024, 1, 1);
     params.not_after = rcgen::date_time_ymd(VALID_UNTIL_YEAR, 1, 1);
     params
@@ -189,7 +195,7 @@ impl Identity {
 }
 
 /// Parses all certificates in `pem`. Fails if there are none.
-fn certificates(
+pub(crate) fn certificates(
     pem: &str,
     part: &'static str,
 ) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
@@ -205,12 +211,15 @@ pub fn subject_of_pem(pem: &str) -> Result<NodePattern, IdentityError> {
     proof::subject_of(&certificates(pem, "certificate")?[0])
 }
 
-/// Returns the serial number of the first certificate in `pem`, in the format of a revocation list.
+/// Returns the serial numbers that revoke a chain: that of the node's certificate, and then that of
+/// its [issuer](crate::NodeIssuer) if it has one. They have the format of a revocation list.
 ///
 /// # Errors
-/// Fails if there is no valid certificate.
-pub fn serial_of_pem(pem: &str) -> Result<String, IdentityError> {
-    proof::serial_of(&certificates(pem, "certificate")?[0])
+/// Fails unless the first certificate names a node.
+pub fn serials_of_pem(pem: &str) -> Result<Vec<String>, IdentityError> {
+    let chain = certificates(pem, "certificate")?;
+    proof::subject_of(&chain[0])?;
+    Ok(proof::serials_of(&chain).collect())
 }
 
 impl Clone for Identity {

@@ -67,6 +67,7 @@ mod handshake_limiter;
 #[cfg(test)]
 mod hostile_peer_tests;
 mod incarnation;
+mod issuer;
 #[cfg(test)]
 mod liar_tests;
 mod link;
@@ -102,10 +103,11 @@ mod wall_clock;
 mod wildcard;
 
 pub use admission::{Admission, InvalidSerial};
-pub use ca::{CaError, Identity, IssuedPem, MeshCa, serial_of_pem, subject_of_pem};
+pub use ca::{CaError, Identity, IssuedPem, MeshCa, serials_of_pem, subject_of_pem};
 pub use channel::{Channel, FEED_BYTES_MAX, Receiver, Sender};
 pub use edge_pool::EDGES_MAX;
 pub use error::{OpenError, RecvError, SendError, StartError};
+pub use issuer::NodeIssuer;
 pub use membership::{Membership, NodeState};
 pub use node::{LinkStatus, Mesh};
 pub use options::{MeshOptions, PoolTimings, Timings};

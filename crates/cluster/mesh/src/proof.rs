@@ -31,6 +31,9 @@ pub enum IdentityError {
         /// The expected node id.
         expected: NodeId,
     },
+    /// The chain has the issuer of a different node.
+    #[error("the certificate of {0} comes with the issuer of another node")]
+    ForeignIssuer(NodePattern),
     /// The certificate, an intermediate or the authority has expired.
     #[error("the certificate, an intermediate or the CA has expired")]
     Expired,
@@ -46,21 +49,50 @@ pub(crate) fn uri_of(subject: &NodePattern) -> String {
 
 /// Returns the nodes that the certificate authenticates.
 pub(crate) fn subject_of(cert: &CertificateDer<'_>) -> Result<NodePattern, IdentityError> {
-    let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
-    let names = cert.subject_alternative_name().map_err(|_| IdentityError::Malformed)?;
-    let uris: Vec<&str> = names
-        .iter()
-        .flat_map(|names| &names.value.general_names)
-        .filter_map(|name| match name {
-            GeneralName::URI(uri) if uri.starts_with(PREFIX) => Some(&uri[PREFIX.len()..]),
-            _ => None,
-        })
-        .collect();
-    match uris.as_slice() {
+    match node_names(cert)?.as_slice() {
         [uri] => uri.parse().map_err(|error| IdentityError::Name(format!("{uri:?} ({error})"))),
         [] => Err(IdentityError::Name("none".to_owned())),
         more => Err(IdentityError::Name(format!("{} of them", more.len()))),
     }
+}
+
+/// Like [`subject_of`], but fails if an intermediate names other nodes. The verifier builds its path
+/// from these intermediates alone, so this confines a [`crate::NodeIssuer`] to its node. X.509 name
+/// constraints cannot, because those of URIs cover only the host.
+pub(crate) fn subject_of_chain(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+) -> Result<NodePattern, IdentityError> {
+    let subject = subject_of(leaf)?;
+    for intermediate in intermediates {
+        if node_names(intermediate)?.iter().any(|name| *name != subject.to_string()) {
+            return Err(IdentityError::ForeignIssuer(subject));
+        }
+    }
+    Ok(subject)
+}
+
+/// Returns the certificate's names that start with [`PREFIX`], without it.
+fn node_names(cert: &CertificateDer<'_>) -> Result<Vec<String>, IdentityError> {
+    let (_, cert) = X509Certificate::from_der(cert).map_err(|_| IdentityError::Malformed)?;
+    let names = cert.subject_alternative_name().map_err(|_| IdentityError::Malformed)?;
+    let names = names.iter().flat_map(|names| &names.value.general_names);
+    let uris = names.filter_map(|name| match name {
+        GeneralName::URI(uri) => uri.strip_prefix(PREFIX).map(str::to_owned),
+        _ => None,
+    });
+    Ok(uris.collect())
+}
+
+/// Returns whether the certificate may sign others.
+pub(crate) fn is_authority(cert: &CertificateDer<'_>) -> bool {
+    X509Certificate::from_der(cert).is_ok_and(|(_, cert)| cert.is_ca())
+}
+
+/// Returns the serial numbers of the certificates that name a node. Those of other intermediates
+/// may be equal to a revoked one by chance.
+pub(crate) fn serials_of(chain: &[CertificateDer<'_>]) -> impl Iterator<Item = String> {
+    chain.iter().filter(|cert| subject_of(cert).is_ok()).filter_map(|cert| serial_of(cert).ok())
 }
 
 /// Returns the certificate's serial number in the format of [`normalize_serial`].

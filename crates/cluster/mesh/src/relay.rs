@@ -65,7 +65,7 @@ pub(crate) async fn open(
     let name = ServerName::try_from(tls::SERVER_NAME).expect("the constant is a valid server name");
     let tunnel = connector.connect(name, raw.into_pipe()).await?;
     let peer_chain = tunnel.get_ref().1.peer_certificates().map(<[_]>::to_vec);
-    ctx.admission().check(target, peer_chain.as_ref().and_then(|chain| chain.first()))?;
+    ctx.admission().check(target, peer_chain.as_deref().unwrap_or_default())?;
     let mut channel = Channel::relayed(target.clone(), TlsStream::Client(tunnel), via.hold());
     wildcard::introduce((&ctx.node, &*own_tls), peer_chain.as_deref(), &mut channel).await?;
     channel.halves().0.send(open_header(purpose)).await?;
@@ -185,7 +185,7 @@ async fn handshake(
     let tunnel = acceptor.accept(raw.into_pipe()).await?;
     let peer_chain = tunnel.get_ref().1.peer_certificates();
     let subject = tls::verified_subject(peer_chain)?;
-    ctx.admission().check(origin, peer_chain.and_then(|chain| chain.first()))?;
+    ctx.admission().check(origin, peer_chain.unwrap_or_default())?;
     if !edge_pool::is_confirmed(ctx, origin) {
         return Err(NotAdmitted::Unconfirmed(origin.clone()).into());
     }

@@ -26,10 +26,9 @@ pub(crate) fn admit(
     node: &NodeId,
     connection: &Connection,
 ) -> Result<(), NotAdmitted> {
-    let chain = peer_chain(connection);
-    let leaf = chain.as_deref().and_then(<[_]>::first);
+    let chain = peer_chain(connection).unwrap_or_default();
     let checked = if edge_pool::has_room(ctx, node) {
-        ctx.admission().check(node, leaf)
+        ctx.admission().check(node, &chain)
     } else {
         Err(NotAdmitted::PoolFull(node.clone()))
     };
@@ -70,7 +69,7 @@ pub(crate) fn recheck_links(ctx: &NodeContext) {
     for link in ctx.peers.open_links() {
         let chain = peer_chain(&link.connection);
         let chain = chain.as_deref().unwrap_or_default();
-        let checked = admission.check(&link.peer, chain.first()).and_then(|()| {
+        let checked = admission.check(&link.peer, chain).and_then(|()| {
             let trusted = tls::verify_chain(&tls, chain);
             trusted.map_err(|_| NotAdmitted::Distrusted(link.peer.clone()))
         });

@@ -226,7 +226,7 @@ impl ServerCertVerifier for ExpectedNodeVerifier {
             now,
             self.algorithms.all,
         )?;
-        let actual = proof::subject_of(end_entity).map_err(refused)?;
+        let actual = proof::subject_of_chain(end_entity, intermediates).map_err(refused)?;
         if !actual.matches(&self.expected) {
             return Err(refused(IdentityError::WrongNode {
                 actual,
@@ -278,7 +278,7 @@ impl ClientCertVerifier for AnyNodeVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
-        proof::subject_of(end_entity).map_err(refused)?;
+        proof::subject_of_chain(end_entity, intermediates).map_err(refused)?;
         Ok(verified)
     }
 

@@ -36,9 +36,15 @@
 {{- define "hearth.baseConfig" -}}
 {{- $values := (first .).Values -}}
 mesh:
+  {{- if include "hearth.hasIssuers" $values }}
+  ca: /etc/hearth/mesh-ca/ca.pem
+  cert: /etc/hearth/mesh/node.pem
+  key: /etc/hearth/mesh/node.key.pem
+  {{- else }}
   ca: /etc/hearth/mesh/ca.crt
   cert: /etc/hearth/mesh/tls.crt
   key: /etc/hearth/mesh/tls.key
+  {{- end }}
   revoked: /etc/hearth/config/revoked.txt
 admin:
   bind: 0.0.0.0:9400

@@ -10,6 +10,7 @@ The pod template of every workload. Takes a dict:
 {{- $values := .root.Values }}
 {{- $name := include "hearth.name" .root }}
 {{- $isNode := eq .component .role }}
+{{- $hasIssuer := and $isNode (include "hearth.hasIssuers" $values) }}
 {{- $selector := include "hearth.roleSelector" (list .root .component) | fromYaml }}
 {{- $config := include "hearth.config" (list .root .role) | fromToml }}
 {{- $file := printf "/etc/hearth/config/%s.toml" .role }}
@@ -66,6 +67,9 @@ spec:
   {{- else }}
   restartPolicy: Never
   {{- end }}
+  {{- if $hasIssuer }}
+  initContainers: {{- include "hearth.renewers" .root | nindent 4 }}
+  {{- end }}
   containers:
     - name: hearth
       imagePullPolicy: {{ $values.image.pullPolicy }}
@@ -73,16 +77,11 @@ spec:
       image: {{ quote .pod.image }}
       args: {{ toJson .args }}
       {{- else }}
-      {{- with $values.image }}
-      image: "{{ .repository }}:{{ .tag | default $.root.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
-      {{- end }}
+      image: {{ include "hearth.image" .root }}
       args: {{ concat .args (list "--config" $file) | toJson }}
       {{- end }}
       terminationMessagePolicy: FallbackToLogsOnError
-      securityContext:
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        capabilities: { drop: [ALL] }
+      securityContext: {{ include "hearth.containerSecurity" . }}
       {{- with pick .pod "resources" "envFrom" }}{{ toYaml . | nindent 6 }}{{ end }}
       env:
         {{- if $isNode }}
@@ -104,6 +103,10 @@ spec:
         - { name: config, mountPath: /etc/hearth/config, readOnly: true }
         - { name: tmp, mountPath: /tmp }
         - { name: data, mountPath: /var/lib/hearth }
+        {{- if $hasIssuer }}
+        - { name: mesh, mountPath: /etc/hearth/mesh, readOnly: true }
+        - { name: mesh-ca, mountPath: /etc/hearth/mesh-ca, readOnly: true }
+        {{- end }}
         {{- range $index, $path := keys $secrets | sortAlpha }}
         - { name: secret-{{ $index }}, mountPath: /etc/hearth/{{ $path }}, readOnly: true }
         {{- end }}
@@ -112,6 +115,13 @@ spec:
     - name: config
       configMap: { name: {{ $name }}-{{ eq .component "schema" | ternary "schema" "config" }} }
     - { name: tmp, emptyDir: {} }
+    {{- if $hasIssuer }}
+    - { name: mesh, emptyDir: { medium: Memory } }
+    - name: mesh-ca
+      secret: { secretName: {{ $name }}-{{ .role }}-issuer, items: [{ key: ca.pem, path: ca.pem }] }
+    - name: issuer
+      secret: { secretName: {{ $name }}-{{ .role }}-issuer, defaultMode: 288 } # 0440
+    {{- end }}
     {{- if ne .component "worker" }}
     - { name: data, emptyDir: {} }
     {{- end }}
@@ -122,11 +132,49 @@ spec:
     {{- with .pod.volumes }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
 
+{{- define "hearth.image" -}}
+{{- with .Values.image -}}
+"{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
+{{- end }}
+{{- end }}
+
+{{- define "hearth.containerSecurity" -}}
+{ allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
+{{- end }}
+
+{{/* Not empty if the pods renew their own certificates. Takes the values. */}}
+{{- define "hearth.hasIssuers" -}}
+{{ if and .mesh.autoRenew (not .mesh.certManager.enabled) }}true{{ end }}
+{{- end }}
+
+{{/* Writes a node's first certificate, and then renews it. The node's container cannot read the issuer. */}}
+{{- define "hearth.renewers" -}}
+{{- range list "certificate" "renewal" }}
+- name: {{ . }}
+  image: {{ include "hearth.image" $ }}
+  imagePullPolicy: {{ $.Values.image.pullPolicy }}
+  {{- $args := list "admin" "ca" "auto-renew" "--issuer" "/etc/hearth/issuer/issuer.pem" "--out" "/etc/hearth/mesh" }}
+  {{- if eq . "renewal" }}
+  args: {{ toJson $args }}
+  restartPolicy: Always
+  {{- else }}
+  args: {{ append $args "--once" | toJson }}
+  {{- end }}
+  terminationMessagePolicy: FallbackToLogsOnError
+  securityContext: {{ include "hearth.containerSecurity" $ }}
+  # Equal requests and limits keep the pod's quality of service class.
+  resources: { requests: &resources { cpu: 20m, memory: 64Mi }, limits: *resources }
+  volumeMounts:
+    - { name: issuer, mountPath: /etc/hearth/issuer, readOnly: true }
+    - { name: mesh, mountPath: /etc/hearth/mesh }
+{{- end }}
+{{- end }}
+
 {{/* Maps directories in /etc/hearth to the Secrets of a pod. Takes the dict of "hearth.pod". */}}
 {{- define "hearth.secrets" -}}
 {{- $values := .root.Values }}
 {{- if eq .component .role }}
-mesh: {{ include "hearth.name" .root }}-{{ .role }}-tls
+{{ if not (include "hearth.hasIssuers" $values) }}mesh: {{ include "hearth.name" .root }}-{{ .role }}-tls{{ end }}
 {{ with $values.secrets.admin }}admin: {{ quote . }}{{ end }}
 {{- end }}
 {{- if eq .role "edge" }}

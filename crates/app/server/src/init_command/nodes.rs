@@ -20,7 +20,11 @@ const ADMIN_PORT: u16 = 9400;
 const CLIENT_PORT: u16 = 8080;
 
 const INSTALL: &str = include_str!("../../../../../deploy/init/install.sh");
-const UNITS: [(&str, &str); 2] = [
+const UNITS: [(&str, &str); 3] = [
+    (
+        "hearth-certificate@.service",
+        include_str!("../../../../../deploy/systemd/hearth-certificate@.service"),
+    ),
     ("hearth@.service", include_str!("../../../../../deploy/systemd/hearth@.service")),
     ("hearth.sysusers", include_str!("../../../../../deploy/systemd/hearth.sysusers")),
 ];

@@ -31,7 +31,12 @@ struct State {
     files: BTreeMap<String, String>,
     /// The files in [`SECRETS`] that cannot be generated again.
     secrets: BTreeSet<String>,
+    #[serde(default)]
+    issuers: Issuers,
 }
+
+/// The serial numbers of all issuers that each node has had, by the node's name.
+type Issuers = BTreeMap<String, BTreeSet<String>>;
 
 /// The effect of a run on one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -52,6 +57,9 @@ pub(super) struct Output {
     servers: BTreeMap<String, u32>,
     files: BTreeMap<String, String>,
     secrets: BTreeSet<String>,
+    /// The new content of files in [`SECRETS`], by name.
+    replaced: BTreeMap<String, String>,
+    issuers: Issuers,
 }
 
 impl Output {
@@ -61,8 +69,17 @@ impl Output {
         let previous = previous
             .with_context(|| format!("{} is damaged: restore it from a backup", path.display()))?
             .unwrap_or_default();
-        let (servers, files, secrets) = Default::default();
-        Ok(Self { dir: dir.to_owned(), force, previous, servers, files, secrets })
+        let (servers, files, secrets, replaced, issuers) = Default::default();
+        Ok(Self {
+            dir: dir.to_owned(),
+            force,
+            previous,
+            servers,
+            files,
+            secrets,
+            replaced,
+            issuers,
+        })
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -86,6 +103,20 @@ impl Output {
         let known = &self.previous.servers;
         let this_run = known.values().max().map_or(0, |latest| latest + 1);
         *self.servers.entry(name.to_owned()).or_insert(*known.get(name).unwrap_or(&this_run))
+    }
+
+    pub(super) fn previous_issuers(&self) -> &Issuers {
+        &self.previous.issuers
+    }
+
+    pub(super) fn record_issuer(&mut self, node: String, serials: Vec<String>) {
+        let earlier = self.previous.issuers.get(&node).into_iter().flatten().cloned();
+        self.issuers.insert(node, earlier.chain(serials).collect());
+    }
+
+    /// Replaces a secret when the other files are written.
+    pub(super) fn replace_secret(&mut self, name: &str, text: &str) {
+        self.replaced.insert(name.to_owned(), text.to_owned());
     }
 
     /// Returns the present content of a file in the directory.
@@ -125,6 +156,9 @@ impl Output {
     /// Writes the files that differ, unless that would lose an edit, and returns the changes.
     pub(super) fn write(self, plan: &Plan) -> anyhow::Result<BTreeMap<String, Change>> {
         let changes = self.changes()?;
+        for (name, text) in &self.replaced {
+            write(&self.dir.join(SECRETS).join(name), text)?;
+        }
         for (name, change) in &changes {
             let path = self.dir.join(name);
             match change {
@@ -139,6 +173,7 @@ impl Output {
             files: self.files.iter().map(|(path, text)| (path.clone(), digest(text))).collect(),
             secrets: self.secrets,
             servers: self.servers,
+            issuers: self.issuers,
         };
         // This comes last, so that the next run repeats an interrupted one.
         if state != self.previous {

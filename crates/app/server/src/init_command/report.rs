@@ -85,7 +85,7 @@ impl Report {
         for role in [Role::Edge, Role::Worker, Role::Core] {
             let hosts = self.hosts(Change::Removed, |file| file == format!("{role}.toml"));
             let action = format!(
-                "run `systemctl disable --now hearth@{role}` and delete /etc/hearth/{role}"
+                "run `systemctl disable --now hearth@{role}` and delete /etc/hearth/{role}*"
             );
             self.add_step(&hosts, &action);
         }

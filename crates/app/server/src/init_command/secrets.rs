@@ -1,13 +1,16 @@
 //! Keys, passwords and certificates. The originals stay in one directory that belongs to no
 //! machine, and each machine gets only what its roles read.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, anyhow, bail};
 use auth::StreamKey;
-use mesh::{Admission, Identity, MeshCa};
+use mesh::{Admission, Identity, IssuedPem, MeshCa, NodeIssuer};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use wire::NodePattern;
 
 use super::SECRETS;
 use super::database::{Cluster, SETUP_FILE, TLS_NAME};
@@ -29,22 +32,21 @@ pub(super) fn add(
     output.secret("ca.key.pem", || Ok(ca.key_pem()))?;
     let stream_key = output.secret("stream.pem", || bail!("the stream key was not created"))?;
     let admin_token = output.secret("admin.token", random_token)?;
-    let revoked = output.secret("revoked.txt", || Ok(String::new()))?;
+    let revoked = revoke_removed_nodes(plan, output)?;
     let revoked_serials = Admission::parse_revoked(&revoked).context("revoked.txt")?;
     let store_files = if cluster.is_external() { Vec::new() } else { database(cluster, output)? };
     for (host, role) in plan.hosts.iter().flat_map(|it| it.nodes().map(move |role| (it, role))) {
         let path = |name: &str| host.path(&format!("{role}/{name}"));
         let node = plan.world.parse_node_pattern(&host.node_name(role))?;
+        let issuer_path = host.path(&format!("{role}-issuer.pem"));
+        let issuer = issuer(output.read(&issuer_path)?, &ca, &node, &revoked_serials)?;
         let existing = output.read(&path("node.pem"))?.zip(output.read(&path("node.key.pem"))?);
-        let reusable = existing.filter(|(cert, key)| {
-            mesh::subject_of_pem(cert).is_ok_and(|subject| subject == node)
-                && mesh::serial_of_pem(cert).is_ok_and(|it| !revoked_serials.contains(&it))
-                && is_fresh(cert, key, &ca)
-        });
-        let (cert, key) = match reusable {
-            Some(pems) => pems,
-            None => ca.issue_pem(&node, days).map(|issued| (issued.cert, issued.key))?,
-        };
+        let reusable = existing
+            .map(|(cert, key)| IssuedPem { cert, key })
+            .filter(|it| issuer.is_fresh(it) && !is_revoked(&it.cert, &revoked_serials));
+        let IssuedPem { cert, key } = reusable.map_or_else(|| issuer.issue_pem(days), Ok)?;
+        output.record_issuer(host.node_name(role), mesh::serials_of_pem(issuer.pem())?);
+        output.add(issuer_path, issuer.pem());
         output.add(path("node.pem"), cert);
         output.add(path("node.key.pem"), key);
         output.add(path("ca.pem"), ca.cert_pem());
@@ -59,12 +61,46 @@ pub(super) fn add(
     Ok(())
 }
 
-/// Returns whether the certificate is valid for at least another third of its lifetime.
-fn is_fresh(cert: &str, key: &str, ca: &MeshCa) -> bool {
-    Identity::from_pem(cert, key, ca.cert_pem()).is_ok_and(|identity| {
-        let renew_at = identity.expires_at().saturating_sub(identity.lifetime_s() / 3);
-        identity.verify().is_ok() && tasks::clock::unix_time().as_secs() < renew_at
-    })
+/// Returns the revocation list, after adding the issuers of the nodes that have left the plan.
+/// Otherwise a removed machine would be admitted again if a new one took its name.
+fn revoke_removed_nodes(plan: &Plan, output: &mut Output) -> anyhow::Result<String> {
+    let before = output.secret("revoked.txt", || Ok(String::new()))?;
+    let known = Admission::parse_revoked(&before).context("revoked.txt")?;
+    let nodes =
+        plan.hosts.iter().flat_map(|host| host.nodes().map(move |role| host.node_name(role)));
+    let nodes: BTreeSet<_> = nodes.collect();
+    let mut lines: Vec<_> = before.lines().map(str::to_owned).collect();
+    let count = lines.len();
+    for (node, serials) in output.previous_issuers().iter().filter(|it| !nodes.contains(it.0)) {
+        lines.extend(serials.difference(&known).map(|serial| format!("{serial} # {node}")));
+    }
+    if lines.len() == count {
+        return Ok(before);
+    }
+    let list = lines.join("\n") + "\n";
+    output.replace_secret("revoked.txt", &list);
+    Ok(list)
+}
+
+/// Returns the node's existing issuer if peers accept its certificates, or else a new one.
+fn issuer(
+    existing: Option<String>,
+    ca: &MeshCa,
+    node: &NodePattern,
+    revoked: &BTreeSet<String>,
+) -> anyhow::Result<NodeIssuer> {
+    let is_trusted = |issuer: &NodeIssuer| {
+        let sample = issuer.issue_pem(1).ok()?;
+        Identity::from_pem(&sample.cert, &sample.key, ca.cert_pem()).ok()?.verify().ok()
+    };
+    let reusable = existing.and_then(|pem| NodeIssuer::from_pem(&pem).ok()).filter(|it| {
+        it.node() == node && !is_revoked(it.pem(), revoked) && is_trusted(it).is_some()
+    });
+    Ok(reusable.map_or_else(|| NodeIssuer::create(ca, node), Ok)?)
+}
+
+fn is_revoked(pem: &str, revoked: &BTreeSet<String>) -> bool {
+    mesh::serials_of_pem(pem).is_ok_and(|serials| serials.iter().any(|it| revoked.contains(it)))
 }
 
 /// Adds the servers' certificates, and returns the files with which a node connects to them.

@@ -100,7 +100,10 @@ fn adding_moving_and_removing_a_host_changes_only_the_list_of_nodes_elsewhere() 
         }
     }
     assert!(init.run(EXAMPLE, false).unwrap().contains("eu-3: removed"));
-    assert_eq!(init.files(), first);
+    for (path, text) in init.files() {
+        let is_list = path.ends_with("/revoked.txt") || path == "state.json";
+        assert!(first[&path] == text || is_list, "{path}");
+    }
     assert!(!init.path("eu-3").exists());
 }
 
@@ -225,8 +228,8 @@ fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
     let init = Fixture::new();
     init.run(EXAMPLE, false).unwrap();
     let first = init.files();
-    let serial = mesh::serial_of_pem(&first["eu-2/edge/node.pem"]).unwrap();
-    fs::write(init.path("secrets/revoked.txt"), serial).unwrap();
+    let serials = mesh::serials_of_pem(&first["eu-2/edge/node.pem"]).unwrap();
+    fs::write(init.path("secrets/revoked.txt"), &serials[0]).unwrap();
     let ca = crate::authority::load(&init.path("secrets")).unwrap();
     let expiring = ca.issue_pem(&"r2/core/us-2".parse().unwrap(), 0).unwrap();
     fs::write(init.path("us-2/core/node.pem"), &expiring.cert).unwrap();
@@ -237,6 +240,32 @@ fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
         now.keys().filter(|path| path.ends_with("/node.pem") && now[*path] != first[*path]);
     assert_eq!(renewed.collect::<Vec<_>>(), ["eu-2/edge/node.pem", "us-2/core/node.pem"]);
     assert_ne!(now["us-2/core/node.pem"], expiring.cert);
+}
+
+#[test]
+fn a_removed_node_is_revoked_even_if_its_folder_is_gone_and_its_name_returns() {
+    let init = Fixture::new();
+    let plan = EXAMPLE.to_owned() + &host("old", "10.1.0.99", "core");
+    let mut serials = Vec::new();
+    for _ in 0..2 {
+        init.run(&plan, false).unwrap();
+        serials.extend(mesh::serials_of_pem(&init.files()["old/core-issuer.pem"]).unwrap());
+        fs::remove_dir_all(init.path("old")).unwrap();
+    }
+    assert_eq!(init.files()["secrets/revoked.txt"], "");
+    init.run(EXAMPLE, false).unwrap();
+    init.run(&plan, false).unwrap();
+    let files = init.files();
+    for (path, list) in files.iter().filter(|(path, _)| path.ends_with("/revoked.txt")) {
+        let revoked = mesh::Admission::parse_revoked(list).unwrap();
+        assert_eq!(revoked, serials.iter().cloned().collect(), "{path}");
+    }
+
+    let issuer = &files["old/core-issuer.pem"];
+    let serial = mesh::serials_of_pem(issuer).unwrap().concat();
+    fs::write(init.path("secrets/revoked.txt"), &serial).unwrap();
+    init.run(&plan, false).unwrap();
+    assert!(!mesh::serials_of_pem(&init.files()["old/core/node.pem"]).unwrap().contains(&serial));
 }
 
 #[test]

@@ -143,7 +143,7 @@ fn check_mesh(checks: &mut Checks<'_>, context: &NodeContext) -> anyhow::Result<
     let (identity, addresses) = (context.identity()?, context.addresses()?);
     context.admission(&addresses)?;
     if let Err(error) = identity.verify() {
-        let hint = "issue a new certificate and key from the CA in [mesh] ca, or correct the clock";
+        let hint = "correct the clock, or renew it: see docs/runbooks/certificate-expiring.md";
         checks.record(Check::failed("certificates", format!("[mesh] cert: {error}"), hint));
         checks.record(Check::failed("reachability", "peers would reject the certificate", hint));
         return Ok(());

@@ -6,7 +6,7 @@ use crate::support::{
     DEADLINE, Rig, assert_echo, echo, node, open, until, wait_linked, wait_members,
 };
 use bytes::Bytes;
-use hearth_mesh::{Admission, Identity, serial_of_pem};
+use hearth_mesh::{Admission, Identity, serials_of_pem};
 use tokio::time::timeout;
 
 const ALL: [&str; 3] = ["r1/edge/1", "r2/core/1", "r3/core/1"];
@@ -144,7 +144,7 @@ async fn no_channel_is_relayed_to_a_node_with_a_revoked_certificate() {
     let pem = rig.ca.issue_pem(&target.into(), 1).unwrap();
     nodes[2].renew(Identity::from_pem(&pem.cert, &pem.key, rig.ca.cert_pem()).unwrap()).unwrap();
     assert!(assert_echo(open(&nodes[0], target).await, "not revoked").await.is_relayed());
-    let revoked = [serial_of_pem(&pem.cert).unwrap()].into();
+    let revoked = serials_of_pem(&pem.cert).unwrap().into_iter().collect();
     nodes[0].set_admission(Admission { revoked, ..Admission::default() });
     // The fallback is the silent direct link.
     let opened = nodes[0].open(target, wire::stream::Purpose::Control).await;

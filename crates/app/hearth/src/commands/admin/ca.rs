@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use control_api::out;
-use mesh::{Admission, MeshCa};
+use mesh::{Admission, IssuedPem, MeshCa, NodeIssuer};
 use server::authority;
 use server::node_process::read_world;
-use wire::NodePattern;
+use server::renewal::{self, CERT_FILE as CERT, DAYS, KEY_FILE as KEY};
 
-const CERT: &str = "node.pem";
-const KEY: &str = "node.key.pem";
+const ISSUER: &str = "issuer.pem";
 
 /// Manage the certificate authority (CA) that authenticates nodes to each other
 #[derive(Subcommand, Debug)]
@@ -57,6 +56,9 @@ pub(crate) enum Command {
         /// Validity period in days
         #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
         days: u32,
+        /// Also write issuer.pem, with which `auto-renew` renews this node's certificate and no other
+        #[arg(long)]
+        issuer: bool,
         /// Overwrite existing files
         #[arg(long)]
         force: bool,
@@ -80,13 +82,31 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Keep running on a node's machine, and renew its certificate when a third of the validity
+    /// period is left. This needs neither the CA nor a network
+    #[command(
+        after_help = "Example:\n  hearth admin ca auto-renew --issuer /etc/hearth/core-issuer.pem --out /etc/hearth/core"
+    )]
+    AutoRenew {
+        /// The node's issuer, from `hearth init` or `issue --issuer`. The node's user should have no
+        /// access to it
+        #[arg(long, value_name = "FILE")]
+        issuer: PathBuf,
+        /// Directory of node.pem and node.key.pem
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Renew the certificate if that is due, and exit
+        #[arg(long)]
+        once: bool,
+    },
     /// Add a certificate to a revocation list. Nodes that have the list close the links
     /// authenticated with that certificate
     #[command(
         after_help = "Example:\n  hearth admin ca revoke --cert eu-west-core-1/node.pem --list revoked.txt"
     )]
     Revoke {
-        /// Certificate to revoke. Its private key is not needed
+        /// Certificate or issuer to revoke. A certificate from an issuer revokes that issuer. The
+        /// private key is not needed
         #[arg(long, value_name = "FILE")]
         cert: PathBuf,
         /// Revocation list (the file set in `[mesh] revoked`). Created if it does not exist
@@ -98,9 +118,6 @@ pub(crate) enum Command {
     },
 }
 
-/// Default validity period of a certificate, which limits how long a stolen one can be used.
-const DAYS: u32 = 90;
-
 /// Runs `hearth admin ca`.
 ///
 /// # Errors
@@ -108,8 +125,14 @@ const DAYS: u32 = 90;
 pub(crate) fn run(command: &Command) -> anyhow::Result<()> {
     let (written, json) = match command {
         Command::Init { dir, force, json } => (init(dir, *force)?, *json),
-        Command::Issue { dir, node, world, out, days, force, json } => {
-            (issue(dir, node, world, (out, *days), *force)?, *json)
+        Command::Issue { dir, node, world, out, days, issuer, force, json } => {
+            (issue(dir, node, world, (out, *days), *issuer, *force)?, *json)
+        }
+        Command::AutoRenew { issuer, out, once: true } => {
+            return renewal::renew_if_due(issuer, out);
+        }
+        Command::AutoRenew { issuer, out, once: false } => {
+            return control_api::runtime::block_on(renewal::run(issuer, out));
         }
         Command::Renew { dir, out, days, json } => (renew(dir, out, *days)?, *json),
         Command::Revoke { cert, list, json } => (revoke(cert, list)?, *json),
@@ -143,12 +166,13 @@ fn issue(
     node: &str,
     world: &Path,
     (out, days): (&Path, u32),
+    has_issuer: bool,
     force: bool,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let world = read_world(world)?;
     let node = world.parse_node_pattern(node).context("--node")?;
     let ca = authority::load(dir)?;
-    let existing = [CERT, KEY, authority::CERT_FILE].map(|name| out.join(name));
+    let existing = [CERT, KEY, authority::CERT_FILE, ISSUER].map(|name| out.join(name));
     if let Some(existing) = existing.iter().find(|path| path.exists())
         && !force
     {
@@ -157,11 +181,17 @@ fn issue(
             existing.display()
         );
     }
-    write(&ca, &node, out, days)
+    if !has_issuer {
+        return write(&ca, &ca.issue_pem(&node, days)?, out);
+    }
+    let issuer = NodeIssuer::create(&ca, &node)?;
+    let mut written = write(&ca, &issuer.issue_pem(days)?, out)?;
+    authority::write(&out.join(ISSUER), issuer.pem())?;
+    written.push(out.join(ISSUER));
+    Ok(written)
 }
 
-fn write(ca: &MeshCa, node: &NodePattern, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
-    let issued = ca.issue_pem(node, days)?;
+fn write(ca: &MeshCa, issued: &IssuedPem, out: &Path) -> anyhow::Result<Vec<PathBuf>> {
     // During a CA rotation the file holds both CAs, and a running node must keep trusting both.
     let trusted = config::text::read(out.join(authority::CERT_FILE)).unwrap_or_default();
     let trusted =
@@ -184,14 +214,16 @@ fn renew(dir: &Path, out: &Path, days: u32) -> anyhow::Result<Vec<PathBuf>> {
         )
     })?;
     let node = mesh::subject_of_pem(&pem).with_context(|| cert.display().to_string())?;
-    write(&ca, &node, out, days)
+    write(&ca, &ca.issue_pem(&node, days)?, out)
 }
 
 fn revoke(cert: &Path, list: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let pem = config::text::read(cert)
         .with_context(|| format!("cannot read the certificate {}", cert.display()))?;
     let node = mesh::subject_of_pem(&pem).with_context(|| cert.display().to_string())?;
-    let serial = mesh::serial_of_pem(&pem).with_context(|| cert.display().to_string())?;
+    // An issuer would replace a revoked certificate.
+    let serial =
+        mesh::serials_of_pem(&pem)?.pop().context("the certificate has no serial number")?;
     let before = match config::text::read(list) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("cannot read {}", list.display()))?,
@@ -228,7 +260,7 @@ mod tests {
         let (ca, out) = (dir.path().join("ca"), dir.path().join("out"));
         init(&ca, false).unwrap();
         let name = World::default_world().name_of(&"r2/edge/7".parse().unwrap());
-        let written = issue(&ca, &name, &world(dir.path()), (&out, DAYS), false).unwrap();
+        let written = issue(&ca, &name, &world(dir.path()), (&out, DAYS), false, false).unwrap();
         let pem = |name: &str| fs::read_to_string(out.join(name)).unwrap();
         let identity =
             Identity::from_pem(&pem("node.pem"), &pem("node.key.pem"), &pem("ca.pem")).unwrap();
@@ -253,7 +285,7 @@ mod tests {
         let error = format!("{:#}", renew(&ca, &out, 1).unwrap_err());
         assert!(error.contains("hearth admin ca issue"), "{error}");
         let name = World::default_world().name_of(&"r2/edge/7".parse().unwrap());
-        issue(&ca, &name, &world(dir.path()), (&out, DAYS), false).unwrap();
+        issue(&ca, &name, &world(dir.path()), (&out, DAYS), false, false).unwrap();
         let [first, second] = [false, true].map(|again| {
             if again {
                 renew(&ca, &out, 1).unwrap();
@@ -261,7 +293,7 @@ mod tests {
             fs::read_to_string(out.join(CERT)).unwrap()
         });
         assert_eq!(mesh::subject_of_pem(&first).unwrap(), mesh::subject_of_pem(&second).unwrap());
-        let serials = [&first, &second].map(|pem| mesh::serial_of_pem(pem).unwrap());
+        let serials = [&first, &second].map(|pem| mesh::serials_of_pem(pem).unwrap().concat());
         assert_ne!(serials[0], serials[1]);
         fs::write(&list, "# stolen in May").unwrap();
         revoke(&out.join(CERT), &list).unwrap();
@@ -271,12 +303,29 @@ mod tests {
     }
 
     #[test]
+    fn revoking_a_certificate_revokes_the_issuer_that_would_replace_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let [ca, out, list] = ["ca", "out", "list"].map(|name| dir.path().join(name));
+        init(&ca, false).unwrap();
+        issue(&ca, "eu-west/edge/*", &world(dir.path()), (&out, DAYS), true, false).unwrap();
+        fs::remove_file(out.join(KEY)).unwrap();
+        renewal::renew_if_due(&out.join(ISSUER), &out).unwrap();
+        let key = fs::metadata(out.join(KEY)).unwrap();
+        let is_of_root = std::os::unix::fs::MetadataExt::uid(&key) == 0;
+        assert_eq!(key.permissions().mode() & 0o777, if is_of_root { 0o640 } else { 0o600 });
+        let pem = |name: &str| fs::read_to_string(out.join(name)).unwrap();
+        Identity::from_pem(&pem(CERT), &pem(KEY), &pem("ca.pem")).unwrap().verify().unwrap();
+        revoke(&out.join(CERT), &list).unwrap();
+        assert!(revoke(&out.join(ISSUER), &list).unwrap_err().to_string().contains("already"));
+    }
+
+    #[test]
     fn renewal_during_a_ca_rotation_keeps_both_cas_and_the_wildcard() {
         let dir = tempfile::tempdir().unwrap();
         let [old, new, out] = ["old", "new", "out"].map(|name| dir.path().join(name));
         let both =
             [&old, &new].map(|ca| authority::create(ca).unwrap().cert_pem().to_owned()).concat();
-        issue(&old, "eu-west/edge/*", &world(dir.path()), (&out, DAYS), false).unwrap();
+        issue(&old, "eu-west/edge/*", &world(dir.path()), (&out, DAYS), false, false).unwrap();
         fs::write(out.join("ca.pem"), &both).unwrap();
         renew(&new, &out, DAYS).unwrap();
         let pem = |name: &str| fs::read_to_string(out.join(name)).unwrap();
@@ -296,10 +345,10 @@ mod tests {
             "{error}"
         );
         let name = World::default_world().name_of(&"r1/core/1".parse().unwrap());
-        issue(&ca, &name, &world, (&out, DAYS), false).unwrap();
-        let error = issue(&ca, &name, &world, (&out, DAYS), false).unwrap_err().to_string();
+        issue(&ca, &name, &world, (&out, DAYS), false, false).unwrap();
+        let error = issue(&ca, &name, &world, (&out, DAYS), false, false).unwrap_err().to_string();
         assert!(error.contains("node.pem already exists") && error.contains("--force"), "{error}");
-        issue(&ca, &name, &world, (&out, DAYS), true).unwrap();
+        issue(&ca, &name, &world, (&out, DAYS), false, true).unwrap();
         init(&ca, true).unwrap();
         assert_ne!(fs::read(ca.join("ca.pem")).unwrap(), first);
     }
@@ -310,7 +359,7 @@ mod tests {
         let (ca, out, world) = (dir.path().join("ca"), dir.path().join("out"), world(dir.path()));
         let name = World::default_world().name_of(&"r1/core/1".parse().unwrap());
         let error_for = |node: &str, world: &Path| {
-            issue(&ca, node, world, (&out, DAYS), false)
+            issue(&ca, node, world, (&out, DAYS), false, false)
                 .map_err(|error| format!("{error:#}"))
                 .unwrap_err()
         };
