@@ -1,5 +1,7 @@
 //! Replays chat logs through faults of the network, the database and the clocks, on hosts that were
-//! installed from `hearth init`. `tests/soak hosts` runs this test inside `tests/hosts/network`.
+//! installed from `hearth init`. `tests/soak hosts` runs each test inside `tests/hosts/network`.
+
+mod recommended;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,12 +26,12 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 const LARGE_BODY_BYTES: usize = 3_000;
 
 const EDGES: [&str; 3] =
-    ["http://10.1.0.12:8080", "http://10.2.0.12:8080", "http://10.3.0.12:8080"];
+    ["http://10.1.0.11:8080", "http://10.2.0.11:8080", "http://10.3.0.11:8080"];
 const CORES: [(&str, &str); 4] = [
-    ("eu-2", "http://10.1.0.12:9400"),
+    ("eu-1", "http://10.1.0.11:9400"),
     ("eu-3", "http://10.1.0.13:9400"),
-    ("us-2", "http://10.2.0.12:9400"),
-    ("ap-2", "http://10.3.0.12:9400"),
+    ("us-1", "http://10.2.0.11:9400"),
+    ("ap-1", "http://10.3.0.11:9400"),
 ];
 
 /// The faults of `tests/hosts/fault`, and the seconds for which each lasts.

@@ -5,19 +5,20 @@ here=$(dirname "$(realpath "${BASH_SOURCE[0]}")")
 logs=$(realpath -m "$here/../../target/hosts")
 scratch=/run/hosts
 
-# The hosts of `hearth init --example`, and a second core for eu-west.
-declare -A address=(
-    [eu-1]=10.1.0.11 [eu-2]=10.1.0.12 [eu-3]=10.1.0.13
-    [us-1]=10.2.0.11 [us-2]=10.2.0.12
-    [ap-1]=10.3.0.11 [ap-2]=10.3.0.12
-)
+# The hosts of `hearth init --example`, and one that joins later.
+declare -A address=([eu-3]=10.1.0.13)
+for region in eu:1 us:2 ap:3; do
+    for host in 1:11 2:12 db-1:21 db-2:22 db-3:23; do
+        address[${region%:*}-${host%:*}]=10.${region#*:}.0.${host#*:}
+    done
+done
 
 on() { # HOST COMMAND...
     nsenter --target "$(cat "$scratch/$1/pid")" --net --mount "${@:2}"
 }
 
 cql() { # HOST PASSWORD ARGUMENT...
-    on "$1" env SSL_CERTFILE=/etc/cassandra/hearth/ca.pem "$(command -v cqlsh)" --ssl "${address[$1]}" \
+    on "$1" env -u LD_PRELOAD SSL_CERTFILE=/etc/cassandra/hearth/ca.pem "$(command -v cqlsh)" --ssl "${address[$1]}" \
         --connect-timeout 60 --request-timeout 60 -u cassandra -p "$2" "${@:3}"
 }
 
