@@ -66,6 +66,7 @@ enum Command {
     Core(node_process::CoreOptions),
     Edge(node_process::EdgeOptions),
     Worker(node_process::WorkerOptions),
+    Upkeep(server::upkeep_command::Options),
     Export(export_command::Options),
     #[command(subcommand)]
     Backup(backup_command::Command),
@@ -136,6 +137,7 @@ impl Cli {
             Command::Core(options) => node_process::core(&options),
             Command::Edge(options) => node_process::edge(&options),
             Command::Worker(options) => node_process::worker(&options),
+            Command::Upkeep(options) => server::upkeep_command::run(&options),
             Command::Export(options) => export_command::run(options),
             Command::Backup(command) => backup_command::run(command),
             Command::Admin(command) => admin::run(command),

@@ -16,7 +16,7 @@
 //! | [`init_command`] | `hearth init`: the files of every machine of a deployment |
 //! | [`authority`] | stores the certificate authority of a mesh |
 //! | [`renewal`] | renews a node's certificate on its machine |
-//! | [`backup_command`], [`encryption_command`], [`export_command`], [`region_command`], [`schema_command`] | the commands that connect directly to the store |
+//! | [`backup_command`], [`encryption_command`], [`export_command`], [`region_command`], [`schema_command`], [`upkeep_command`] | the commands that connect directly to the store |
 //!
 //! This is the only crate that depends on all services. Messages never pass through its code, so
 //! development builds do not optimise it: keep generic code of the message path out of it.
@@ -49,3 +49,4 @@ mod services;
 mod status;
 mod systemd;
 mod traces;
+pub mod upkeep_command;

@@ -19,6 +19,7 @@
 //! | `watcher`, `reload` | detect and apply configuration changes at runtime |
 //! | `doctor` | tests the node and its dependencies from another process |
 //! | `expiry` | reports certificates that have expired or soon will |
+//! | `upkeep` | reports missed repairs and purges |
 //! | `tls` | the certificate that an edge presents to clients |
 //! | `trust` | the keys with which an edge verifies tokens |
 //!
@@ -46,6 +47,7 @@ pub(crate) mod store;
 mod store_credentials;
 mod tls;
 mod trust;
+mod upkeep;
 mod watcher;
 
 use std::path::PathBuf;
@@ -408,6 +410,9 @@ impl Process {
             shared.tasks.spawn_until_stop("last backup", last_backup);
             let clock = compliance::clock::follow(store.clone(), zone.clone());
             shared.tasks.spawn_until_stop("clock", clock);
+            shared
+                .tasks
+                .spawn_until_stop("last repair", upkeep::watch(store.clone(), zone.clone()));
         }
         let datacenters = outages::watch_store(
             connection.clone(),

@@ -156,7 +156,8 @@ impl Change {
         for zone in zones.iter().filter(|zone| zone.next <= index) {
             let schema = zone.connection.schema();
             if let Step::Repair(_) = step {
-                commands.extend(Box::pin(schema.repair_commands(zone.zone.id)).await?);
+                let repairs = Box::pin(schema.repair_commands(zone.zone.id)).await?;
+                commands.extend(repairs.map(|command| command.to_string()));
             } else if let (Step::SetReplicas(count), true) = (step, self.options.dry_run) {
                 let statements = schema.replica_statements(zone.zone.id, &zone.datacenter, count);
                 commands.extend(Box::pin(statements).await?);

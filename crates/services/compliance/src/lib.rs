@@ -32,6 +32,7 @@ mod startup;
 mod steps;
 mod takeout;
 mod unknown_users;
+pub mod upkeep;
 mod verify;
 pub mod witness;
 mod zone_scan;

@@ -4,6 +4,7 @@
 //! no durable progress. Every step is idempotent, so the next run makes up for an interrupted one.
 
 mod attestation;
+mod compaction;
 mod last_success;
 mod logs;
 mod run;

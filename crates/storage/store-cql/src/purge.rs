@@ -9,15 +9,13 @@ use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot};
 
 use super::ScyllaOptions;
 use super::handle::{DELETED, Handle, TRIMMED, shard_key};
-use super::schema::{PURGE_COMMENT, TABLET_REPAIR, keyspaces, row_table_graces};
+use super::schema::{PURGE_COMMENT, TABLET_BALANCING, TABLET_REPAIR, keyspaces, row_table_graces};
 
 const ROWS_PER_READ: usize = 256;
 /// Added to the timestamp of a trim's tombstone. Release 0.2.0 wrote log rows with the server's
 /// time, which may have been ahead. ScyllaDB rejects more than three days,
 /// which leaves one for the difference between the clocks.
 const TOMBSTONE_LEAD: Duration = Duration::from_secs(2 * 24 * 60 * 60);
-/// Part of ScyllaDB's REST API. The setting applies to the whole cluster.
-const TABLET_BALANCING: &str = "http://127.0.0.1:10000/storage_service/tablets/balancing";
 
 impl Handle {
     /// Writes one range tombstone for each chunk that still has rows before the slot.

@@ -15,6 +15,7 @@ mod repairs;
 mod replication;
 mod servers;
 mod tables;
+mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -31,10 +32,13 @@ use wire::version::{self, Unreadable};
 
 use self::migrations::{MIGRATIONS, NEWEST};
 pub use self::region_change::RegionChange;
+pub use self::repairs::RepairCommand;
 use self::servers::Dialect;
 pub use self::servers::check_setting;
+pub use self::tables::Grace;
 use self::tables::{ExistingTable, TABLES};
 pub(super) use self::tables::{PURGE_COMMENT, row_table_graces};
+pub use self::upkeep::{Server, TABLET_BALANCING};
 use super::call::rejection_reason;
 pub use super::issue::SchemaIssue;
 use super::{ScyllaOptions, datacenters};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use admin::console::RegionHealth;
 use anyhow::{Context as _, anyhow, ensure};
 use client::http::Plain;
+use compliance::upkeep::Marks;
 use http::Method;
 use mesh::Prober;
 use net::OsNet;
@@ -21,7 +22,7 @@ use wire::NodeRole;
 use super::config::{CoreConfig, EdgeConfig, Role};
 use super::context::{NodeContext, read_secret, read_world};
 use super::trust::TrustAnchors;
-use super::{peers, redis, store, tls};
+use super::{peers, redis, store, tls, upkeep};
 use crate::doctor::{self, Check, Checks};
 use crate::services::Services;
 
@@ -242,6 +243,13 @@ async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Resu
     if results.iter().all(|it| it.ok) && !Box::pin(schema.plan()).await?.is_empty() {
         let hint = "run `hearth admin schema apply`";
         results.push(Check::failed("store", "a schema migration is pending", hint));
+    }
+    if results.iter().all(|it| it.ok) {
+        let store = Box::pin(connection.store()).await?;
+        for zone in context.world.zones_of(context.node.region) {
+            let marks = Marks { store: &*store, zone };
+            results.extend(Box::pin(upkeep::check(&connection, marks)).await?);
+        }
     }
     let hint = "see docs/runbooks/store-clock-skewed.md";
     let clocks = Box::pin(connection.clocks()).await;

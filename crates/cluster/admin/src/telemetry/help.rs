@@ -173,6 +173,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_region_out_of_service", Gauge, All, &[("region", Regions)], "1 if the region is joining, retired, or leaving and failed over, otherwise 0"),
     ("hearth_region_point_of_presence", Gauge, All, &[("region", Regions)], "1 if the region has edges only, otherwise 0"),
     ("hearth_region_reachable", Gauge, All, &[("region", Startup)], "1 if any node of the region is reachable from this node, otherwise 0"),
+    ("hearth_repair_last_success_timestamp_seconds", Gauge, Core, &[("zone", Zones)], "Start of the zone's last complete repair by `hearth upkeep`, or else the zone's first start, as a Unix timestamp; 0 on the embedded store"),
     ("hearth_replica_reads_total", Counter, Core, &[("outcome", Fixed(&["served", "behind"]))], "Page reads that edges sent to this region's replica, by whether it had the whole page"),
     ("hearth_requests_shed_total", Counter, Core, &[], "Requests rejected by a shard owner because it was overloaded"),
     ("hearth_residency_rejections_total", Counter, Edge, &[("zone", AllZones), ("region", OwnRegions)], "Clients rejected because this edge may not serve their zone"),

@@ -27,13 +27,15 @@ use tasks::clock::unix_ms;
 use tokio::time::{Instant, timeout};
 use topology::world::Zone;
 use wire::command::Refusal;
-use wire::{ErrorCode, RegionId, TenantId};
+use wire::{ErrorCode, Position, RegionId, TenantId};
 
 use super::attestation::{self, Batches};
 use super::logs::{Keep, Logs};
-use super::{call_in, last_success, tenants, uncompacted};
+use super::{call_in, compaction, last_success, tenants, uncompacted};
 use crate::clock::Clock;
 use crate::cold::ColdHistory;
+use crate::upkeep::{LEADER_SEEN, Marks};
+use crate::zone_scan::unreadable;
 use crate::{Shared, scrubber};
 
 /// Time after which a step is no longer retried.
@@ -92,18 +94,69 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Purges everything that is hidden. If that needs the operator's commands, saves the run.
+    /// Purges everything that is hidden. On CQL, waits for `hearth upkeep` if it is running, and
+    /// otherwise reports the commands for the operator.
     pub(super) async fn on_demand(mut self) -> Report {
-        let (shared, zone) = (self.shared, self.zone.id);
+        const STEP: &str = "compacting the database";
         self.contact_regions().await;
         let hidden = Box::pin(self.purge(Keep::Nothing)).await;
-        if !self.commands.is_empty() && self.problems.is_empty() {
-            let id = self.started_ms;
-            self.step("saving the purge", || uncompacted::save(shared, zone, id, &hidden)).await;
-            self.commands
-                .push(format!("# Repeat `hearth admin purge` with --compacted --run {id}"));
+        let Some(request) = Box::pin(self.request_compaction(&hidden)).await else {
+            return self.report();
+        };
+        let (marks, id) = (self.marks(), self.started_ms);
+        let is_running = || async move { marks.is_recent(LEADER_SEEN).await.map_err(unreadable) };
+        if self.step(STEP, is_running).await {
+            self.commands.clear();
+            tracing::info!(zone = self.zone.name, "waiting for `hearth upkeep`");
+            match Box::pin(compaction::wait(marks, request)).await {
+                Ok(()) => {
+                    self.clean = self.zone.regions.iter().copied().collect();
+                    return Box::pin(self.finish_compacted()).await;
+                }
+                Err(refusal) => self.fail(STEP, refusal.message),
+            }
+        }
+        self.commands.push(format!("# Repeat `hearth admin purge` with --compacted --run {id}"));
+        self.report()
+    }
+
+    /// Saves this run and requests its compaction, if that is all that it lacks.
+    async fn request_compaction(&mut self, hidden: &Batches) -> Option<Position> {
+        if self.commands.is_empty() || !self.problems.is_empty() {
+            return None;
+        }
+        let (shared, marks, id) = (self.shared, self.marks(), self.started_ms);
+        let save = || async move {
+            uncompacted::save(shared, marks.zone.id, id, hidden).await?;
+            compaction::request(marks, id).await.map(Some)
+        };
+        self.step("saving the purge", save).await
+    }
+
+    /// Completes the run that `hearth upkeep` has compacted, unless another node has done so.
+    pub(super) async fn finish_compacted(mut self) -> Report {
+        let (shared, marks) = (self.shared, self.marks());
+        self.contact_regions().await;
+        let compacted = self.step("attesting", || compaction::compacted(shared, marks)).await;
+        if let Some((id, runs)) = compacted {
+            // A later run still awaits its own compaction.
+            Box::pin(self.complete(id, &runs[&id], id)).await;
         }
         self.report()
+    }
+
+    /// Attests a compacted run, and deletes the saved runs up to `last`.
+    async fn complete(&mut self, id: u64, batches: &Batches, last: u64) {
+        let (shared, zone) = (self.shared, self.zone.id);
+        self.attest(batches).await;
+        if self.problems.is_empty() {
+            self.step("attesting", || uncompacted::clear(shared, zone, id, last)).await;
+        }
+        self.record(id).await;
+    }
+
+    fn marks(&self) -> Marks<'a> {
+        Marks { store: &*self.shared.context.store, zone: self.zone }
     }
 
     /// Completes an earlier run whose commands the operator has executed.
@@ -119,13 +172,8 @@ impl<'a> Run<'a> {
             }
         }
         match uncompacted::select(&runs, id) {
-            Ok(id) => {
-                self.attest(&runs[&id]).await;
-                if self.problems.is_empty() {
-                    self.step("attesting", || uncompacted::clear(shared, zone, id)).await;
-                }
-                self.record(id).await;
-            }
+            // The operator's commands have reset the grace periods that any other run needs.
+            Ok(id) => Box::pin(self.complete(id, &runs[&id], u64::MAX)).await,
             Err(reason) => self.fail("attesting", reason),
         }
         self.report()
@@ -134,7 +182,14 @@ impl<'a> Run<'a> {
     /// Purges everything that can be purged without the operator.
     pub(super) async fn scheduled(mut self) -> Report {
         self.contact_regions().await;
-        Box::pin(self.purge(Keep::Nothing)).await;
+        let hidden = Box::pin(self.purge(Keep::Nothing)).await;
+        // Without `hearth upkeep`, a saved run would only make the operator's confirmation ambiguous.
+        if !self.commands.is_empty() && matches!(self.marks().time(LEADER_SEEN).await, Ok(None)) {
+            let zone = &self.zone.name;
+            tracing::warn!(zone, "the database needs compaction, start `hearth upkeep`");
+        } else {
+            Box::pin(self.request_compaction(&hidden)).await;
+        }
         self.report()
     }
 

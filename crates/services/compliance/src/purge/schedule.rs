@@ -15,12 +15,15 @@ use service::jobs::{self, Job, Next};
 use tasks::Backoff;
 use tasks::clock::unix_ms;
 use topology::world::Zone;
+use wire::Position;
 
 use super::run::Run;
-use super::{call_in, last_success, tenants};
+use super::{call_in, compaction, last_success, tenants};
 use crate::Shared;
+use crate::upkeep::{Marks, PURGE_COMPACTED};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(60);
 /// Even an incomplete purge rewrites the store, so retries become rare.
 const RETRY_MAX: Duration = Duration::from_secs(3600);
 
@@ -43,6 +46,9 @@ pub(crate) fn start(shared: &Arc<Shared>) {
     for zone in context.world.zones_of(context.node.region) {
         let schedule = Schedule { shared: shared.clone(), zone: zone.clone(), last_ms: None };
         jobs::sweep(&context.tasks, "purge schedule", Duration::ZERO, schedule);
+        let attesting =
+            Attesting { shared: shared.clone(), zone: zone.clone(), done: Position::default() };
+        jobs::sweep(&context.tasks, "compacted purges", COMPACTION_INTERVAL, attesting);
         let watch = last_success::watch(shared.clone(), zone.clone());
         context.tasks.spawn_until_stop("purge metrics", watch);
     }
@@ -121,6 +127,35 @@ impl Job for Schedule {
     }
 }
 
+/// Completes each purge that `hearth upkeep` has compacted.
+struct Attesting {
+    shared: Arc<Shared>,
+    zone: Zone,
+    /// The last compaction for which nothing is left to do.
+    done: Position,
+}
+
+#[boxed_async]
+impl Job for Attesting {
+    async fn run(&mut self) -> Next {
+        let (shared, zone) = (&self.shared, &self.zone);
+        let marks = Marks { store: &*shared.context.store, zone };
+        if let Ok(at) = marks.read(PURGE_COMPACTED).await
+            && at != self.done
+            && let Ok(compacted) = Box::pin(compaction::compacted(shared, marks)).await
+        {
+            let is_own = |first: Status| first.node == shared.context.node.to_string();
+            if compacted.is_none() {
+                self.done = at;
+            } else if first_responder(shared, zone).await.is_none_or(is_own) {
+                let _running = shared.purges.running.lock().await;
+                Box::pin(Run::new(shared, zone).finish_compacted()).await;
+            }
+        }
+        Next::After(COMPACTION_INTERVAL)
+    }
+}
+
 /// A time far in the future means that the clock was set back, and must not postpone the purge.
 fn is_due(last_ms: u64, now_ms: u64, interval_ms: u64) -> bool {
     now_ms.saturating_sub(last_ms) >= interval_ms || last_ms > now_ms + interval_ms / 4
@@ -140,9 +175,6 @@ async fn purge(shared: &Arc<Shared>, zone: &Zone, interval_ms: u64) -> Option<u6
     if !report.waiting_for.is_empty() && report.commands.is_empty() {
         tracing::warn!(zone = zone.name, problems = ?report.problems, "purge is incomplete, retrying");
         return None;
-    }
-    if !report.commands.is_empty() {
-        tracing::warn!(zone = zone.name, "the database needs compaction, run `hearth admin purge`");
     }
     Some(started_ms)
 }

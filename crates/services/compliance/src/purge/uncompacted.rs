@@ -1,4 +1,4 @@
-//! The runs that wait for the operator to compact the database.
+//! The runs that wait for the compaction of the database.
 //!
 //! A compaction covers only the erasures of the run that printed its commands, so each run is saved
 //! separately. Its ID is its start in milliseconds since the Unix epoch.
@@ -61,11 +61,16 @@ pub(super) fn select(runs: &Runs, id: Option<u64>) -> Result<u64, &'static str> 
     }
 }
 
-/// Deletes all runs, because the commands of the confirmed one have reset the grace periods that
-/// the others need. That one is the last, so a repeated confirmation cannot select another.
-pub(super) async fn clear(shared: &Shared, zone: ZoneId, confirmed: u64) -> Result<(), Refusal> {
+/// Deletes the runs up to `last`. The confirmed one goes at the end, so that a repeated confirmation
+/// cannot select another.
+pub(super) async fn clear(
+    shared: &Shared,
+    zone: ZoneId,
+    confirmed: u64,
+    last: u64,
+) -> Result<(), Refusal> {
     for id in list(shared, zone).await?.into_keys() {
-        if id != confirmed {
+        if id != confirmed && id <= last {
             delete(shared, zone, id).await?;
         }
     }

@@ -1,6 +1,7 @@
 //! The commands for a full repair, which CQL cannot start, and the evidence that one has run.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use futures_util::TryStreamExt as _;
 use scylla::DeserializeRow;
@@ -21,6 +22,23 @@ const FULL_REPAIR: [(&str, &str); 8] = [
     ("paxosOnly", "false"),
     ("repairPaxos", "true"),
 ];
+
+/// A command that repairs a keyspace. It is displayed with a comment on where to run it.
+pub struct RepairCommand {
+    pub line: String,
+    /// Otherwise one server runs it for all.
+    pub is_for_every_server: bool,
+}
+
+impl fmt::Display for RepairCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_for_every_server {
+            write!(f, "{} # on every server of the zone, one at a time", self.line)
+        } else {
+            write!(f, "{} # on one server, once no tablet is being rebuilt", self.line)
+        }
+    }
+}
 
 /// A row of Cassandra's repair history.
 #[derive(DeserializeRow)]
@@ -46,11 +64,11 @@ impl Repair {
 }
 
 impl Schema<'_> {
-    /// Returns the shell commands that repair a zone, each with a comment on where to run it.
+    /// Returns the commands that repair a zone.
     ///
     /// # Errors
     /// Fails if the cluster does not respond.
-    pub async fn repair_commands(&self, zone: ZoneId) -> Result<[String; 2], SchemaError> {
+    pub async fn repair_commands(&self, zone: ZoneId) -> Result<[RepairCommand; 2], SchemaError> {
         Ok(commands(self.dialect().await?, keyspaces(self.options, zone)))
     }
 
@@ -102,13 +120,15 @@ impl Schema<'_> {
     }
 }
 
-fn commands(dialect: Dialect, (ctl, z): (String, String)) -> [String; 2] {
-    let everywhere = |flags: &str, keyspace: &str| {
-        format!("nodetool repair {flags} {keyspace} # on every server of the zone, one at a time")
+fn commands(dialect: Dialect, (ctl, z): (String, String)) -> [RepairCommand; 2] {
+    let everywhere = |flags: &str, keyspace: &str| RepairCommand {
+        line: format!("nodetool repair {flags} {keyspace}"),
+        is_for_every_server: true,
     };
     // `nodetool repair` skips keyspaces that use tablets.
-    let tablets = |keyspace: &str| {
-        format!("{TABLET_REPAIR} {keyspace} # on one server, once no tablet is being rebuilt")
+    let tablets = |keyspace: &str| RepairCommand {
+        line: format!("{TABLET_REPAIR} {keyspace}"),
+        is_for_every_server: false,
     };
     match dialect {
         Dialect::Cassandra => [everywhere("--full -pr", &ctl), everywhere("--full -pr", &z)],
@@ -154,7 +174,8 @@ mod tests {
     #[test]
     fn keyspaces_with_tablets_get_a_cluster_repair() {
         for tablets_enforced in [false, true] {
-            let [ctl, z] = commands(Dialect::Scylla { tablets_enforced }, ("c".into(), "z".into()));
+            let [ctl, z] = commands(Dialect::Scylla { tablets_enforced }, ("c".into(), "z".into()))
+                .map(|it| it.to_string());
             assert_eq!(ctl.starts_with(&format!("{TABLET_REPAIR} c ")), tablets_enforced);
             assert!(z.starts_with("nodetool cluster repair --incremental-mode full z "));
         }

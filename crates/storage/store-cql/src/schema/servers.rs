@@ -38,7 +38,10 @@ impl Settings {
 impl Schema<'_> {
     /// Detects ScyllaDB by one of its system tables. The shard information that it sends on a new
     /// connection is not reliable, because `enable_shard_aware_drivers` can turn it off.
-    pub(crate) async fn is_scylladb(&self) -> Result<bool, SchemaError> {
+    ///
+    /// # Errors
+    /// Fails if the cluster does not respond.
+    pub async fn is_scylladb(&self) -> Result<bool, SchemaError> {
         let query = "SELECT table_name FROM system_schema.tables \
                      WHERE keyspace_name = 'system_schema' AND table_name = 'scylla_tables'";
         Ok(!self.read::<(String,)>(query).await?.is_empty())

@@ -12,6 +12,36 @@ use crate::issue::PURGING;
 /// The comment of a table whose `gc_grace_seconds` a purge has lowered.
 pub(crate) const PURGE_COMMENT: &str = "purging";
 
+/// `hearth upkeep` sets this comment instead, followed by the time at which its claim ends.
+pub(super) const CLAIM_COMMENT: &str = "purging until ";
+/// The duration of that claim, in seconds.
+pub(super) const CLAIM_SECS: u64 = 240;
+
+/// The state of a table's `gc_grace_seconds`, as its comment shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grace {
+    Normal,
+    /// An operator has lowered it.
+    Manual,
+    /// `hearth upkeep` has lowered it, and renews or restores it before this Unix time.
+    ClaimedUntil(u64),
+}
+
+impl Grace {
+    pub(super) fn of_comment(comment: Option<&str>) -> Self {
+        let until = comment.and_then(|it| it.strip_prefix(CLAIM_COMMENT)?.parse().ok());
+        let otherwise = if comment == Some(PURGE_COMMENT) { Self::Manual } else { Self::Normal };
+        until.map_or(otherwise, Self::ClaimedUntil)
+    }
+
+    /// Returns whether a claim has ended, or was made with a clock that was ahead.
+    #[must_use]
+    pub fn is_abandoned(self) -> bool {
+        let now = tasks::clock::unix_time().as_secs();
+        matches!(self, Self::ClaimedUntil(until) if !(now..now + 2 * CLAIM_SECS).contains(&until))
+    }
+}
+
 /// Reads query an additional replica after this time. It is fixed because a percentile would rise
 /// with the latency of a dead replica.
 const SPECULATIVE_RETRY: &str = "15ms";
@@ -110,12 +140,16 @@ impl Table {
             report("drops removals after a repair".to_owned(), GC_AFTER_GRACE.to_owned());
         }
         let grace = actual.gc_grace_seconds.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
-        if self.keeps_removals() && actual.comment.as_deref() == Some(PURGE_COMMENT) {
+        let state = Grace::of_comment(actual.comment.as_deref());
+        if self.keeps_removals() && (state == Grace::Manual || state.is_abandoned()) {
             report(
                 format!("has gc_grace_seconds = {grace} {PURGING}"),
                 format!("{} AND comment = ''", removal_option(options, zone)),
             );
-        } else if self.keeps_removals() && grace <= log_secs(options, zone) {
+        } else if self.keeps_removals()
+            && state == Grace::Normal
+            && grace <= log_secs(options, zone)
+        {
             report(
                 format!("has gc_grace_seconds = {grace}, which does not exceed `log_days`"),
                 removal_option(options, zone),
@@ -267,6 +301,25 @@ mod tests {
         assert_eq!(check(14)[0].hint, "ALTER TABLE rows WITH gc_grace_seconds = 1296000");
         assert!(!check(14)[0].is_caused_by_purge());
         assert_eq!(check(15), []);
+    }
+
+    #[test]
+    fn a_lowered_grace_period_is_reported_unless_a_running_purge_claims_it() {
+        let options = ScyllaOptions::new(vec![], RegionId(1), vec![], vec![]);
+        let table = TABLES.iter().find(|table| table.name == "row_by_bucket").unwrap();
+        let now = tasks::clock::unix_time().as_secs();
+        let claims = [now + CLAIM_SECS, now - 1, now + DAY_SECS];
+        let [running, ended, future] = claims.map(|until| format!("{CLAIM_COMMENT}{until}"));
+        for (comment, count) in [(running, 0), (ended, 1), (future, 1), (PURGE_COMMENT.into(), 1)] {
+            let actual = ExistingTable {
+                speculative_retry: Some("15ms".into()),
+                comment: Some(comment),
+                ..ExistingTable::default()
+            };
+            let issues = table.check("rows", &actual, &options, Dialect::Cassandra, ZoneId(1));
+            assert_eq!(issues.len(), count, "{:?}", actual.comment);
+            assert!(issues.iter().all(SchemaIssue::is_caused_by_purge));
+        }
     }
 
     #[test]

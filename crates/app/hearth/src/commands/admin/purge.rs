@@ -86,7 +86,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
 fn ensure_finished(status: PurgeStatus) -> anyhow::Result<()> {
     ensure!(
         status.commands.is_empty(),
-        "the database still has to be compacted: run the commands, then repeat this one with --compacted"
+        "the database still has to be compacted: start `hearth upkeep` for its servers, or run the \
+         commands and then repeat this one with --compacted"
     );
     let hint =
         status.cold_history_error.as_ref().map(|_| format!(". The zone's {COLD_HISTORY_HINT}"));
