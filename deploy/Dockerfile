@@ -13,11 +13,14 @@ COPY --from=build /rootfs/usr/local/bin/hearth /usr/local/bin/
 COPY --from=build /rootfs/etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 USER 65532:65532
 
-# The image of the Helm chart's purge job: --target purge
-FROM shell AS purge
+# The image with which the Helm chart runs `hearth upkeep`: --target upkeep
+FROM shell AS upkeep
 COPY --from=registry.k8s.io/kubectl:v1.34.1 /bin/kubectl /usr/local/bin/kubectl
-COPY deploy/purge-cql.sh /usr/local/bin/
-ENTRYPOINT ["purge-cql.sh"]
+ENTRYPOINT ["hearth"]
+
+# The database servers of compose.yaml, which also run `hearth upkeep`: --target trial-store
+FROM cassandra:5.0 AS trial-store
+COPY --from=build /rootfs/usr/local/bin/hearth /usr/local/bin/
 
 FROM scratch
 COPY --from=build /rootfs/ /

@@ -1,10 +1,13 @@
 # Replaces Cassandra with ScyllaDB. This file has never been run, and neither has Hearth on ScyllaDB.
+# Its servers do not run `hearth upkeep`, so nothing repairs or purges them.
 #
 #   docker compose -f deploy/compose/compose.yaml -f deploy/compose/compose.scylla.yaml up --build
 name: hearth
 
 x-store: &store
   image: scylladb/scylla:2026.2
+  build: !reset null
+  pull_policy: missing
   entrypoint: !reset null
   environment: !reset null
   healthcheck:

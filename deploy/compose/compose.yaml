@@ -13,6 +13,9 @@
 #
 #   docker compose -f deploy/compose/compose.yaml kill eu-west-store eu-west-core-1 eu-west-core-2 eu-west-edge eu-west-worker
 #
+# Backups go to ./trial-backups, or to the folder in HEARTH_BACKUPS, which `down --volumes` keeps. Empty it before you
+# start a new mesh. They contain the uploaded files of eu-west only.
+#
 # Do not use this in production: each datacenter has one server, all share one disk, and clients connect without TLS.
 # See docs/guides/deploy.md.
 name: hearth-cassandra
@@ -50,13 +53,15 @@ x-cassandra: &cassandra
   HEAP_NEWSIZE: 192M
 
 x-store: &store
-  image: cassandra:5.0
+  image: hearth-trial-store
+  pull_policy: never
   # The image has no variables for the two settings that Hearth requires.
   entrypoint: [bash, -ec]
   command:
     - |
       sed -i '/^commitlog_sync/d; /^paxos_variant/d' /etc/cassandra/cassandra.yaml
       printf '\ncommitlog_sync: batch\npaxos_variant: v2\n' >> /etc/cassandra/cassandra.yaml
+      hearth upkeep --config /config/hosts/$$CASSANDRA_DC-core-1/core.toml &
       exec docker-entrypoint.sh cassandra -f
   healthcheck:
     # A server opens its CQL port after it has joined the cluster.
@@ -80,6 +85,12 @@ services:
       # A new volume takes its owner from this directory of the image.
       - config:/var/lib/hearth
       - ./trial:/plan:ro
+
+  # Docker creates a missing folder for root.
+  backup-folder:
+    image: debian:bookworm-slim
+    command: [chown, "65532:65532", /var/backups/hearth]
+    volumes: [&backups "${HEARTH_BACKUPS:-./trial-backups}:/var/backups/hearth"]
 
   # Creates keyspaces and tables. Run it again after changing the plan.
   schema:
@@ -132,8 +143,11 @@ services:
 
   eu-west-store:
     <<: *store
+    build: { context: ../.., dockerfile: deploy/Dockerfile, target: trial-store }
     environment: { <<: *cassandra, CASSANDRA_DC: eu-west }
-    volumes: [eu-west-cassandra:/var/lib/cassandra]
+    depends_on:
+      prepare: { condition: service_completed_successfully }
+    volumes: [config:/config:ro, eu-west-cassandra:/var/lib/cassandra]
 
   eu-west-redis:
     <<: *redis
@@ -153,7 +167,10 @@ services:
     <<: *core
     command: [worker]
     environment: { HEARTH_CONFIG: /config/hosts/eu-west-worker/worker.toml }
-    volumes: [config:/config:ro, eu-west-services:/var/lib/hearth]
+    volumes: [config:/config:ro, eu-west-services:/var/lib/hearth, *backups]
+    depends_on:
+      schema: { condition: service_completed_successfully }
+      backup-folder: { condition: service_completed_successfully }
 
   eu-west-edge:
     <<: *edge
@@ -164,7 +181,7 @@ services:
   us-east-store:
     <<: *store
     environment: { <<: *cassandra, CASSANDRA_DC: us-east }
-    volumes: [us-east-cassandra:/var/lib/cassandra]
+    volumes: [config:/config:ro, us-east-cassandra:/var/lib/cassandra]
     # Servers must join the cluster one at a time.
     depends_on:
       eu-west-store: { condition: service_healthy }
@@ -198,7 +215,7 @@ services:
   ap-south-store:
     <<: *store
     environment: { <<: *cassandra, CASSANDRA_DC: ap-south }
-    volumes: [ap-south-cassandra:/var/lib/cassandra]
+    volumes: [config:/config:ro, ap-south-cassandra:/var/lib/cassandra]
     # Servers must join the cluster one at a time.
     depends_on:
       us-east-store: { condition: service_healthy }

@@ -60,11 +60,14 @@ put_all() { # GROUP DIRECTORY PATH...
 if [ -d systemd ]; then
     put 644 root systemd/hearth.sysusers /etc/sysusers.d/hearth.conf
     systemd-sysusers /etc/sysusers.d/hearth.conf
-    for unit in systemd/*@.*; do
+    for unit in systemd/*.service; do
         put 644 root "$unit" "/etc/systemd/system/${unit#systemd/}"
     done
     [ ! -d /run/systemd/system ] || systemctl daemon-reload
+    # It then starts together with the database.
+    [ ! -f upkeep.toml ] || [ ! -d /run/systemd/system ] || systemctl --quiet enable hearth-upkeep
 fi
+[ ! -f upkeep.toml ] || put_all hearth-upkeep /etc/hearth upkeep upkeep.toml
 for role in core edge worker; do
     [ -f $role.toml ] || continue
     put 600 root $role-issuer.pem /etc/hearth/$role-issuer.pem

@@ -7,6 +7,9 @@ regions:
 # Every service polls the database, and three workers with all of them saturate two cores.
 # Media and compliance would also need buckets for the backup.
 services: { push: null, media: null, hooks: null, moderation: null, compliance: null }
+# The last part of the test turns backups on.
+backup: { enabled: false }
+upkeep: { external: true }
 store: { replication_factor: 1 }
 networkPolicy:
   # Closes the mesh port to all but Hearth's pods.

@@ -169,35 +169,37 @@ schema:
   resources:
     requests: { cpu: 100m, memory: 128Mi }
 
-# One CronJob for each zone in `destinations`. Back up each zone from only one of its regions.
-# The jobs inherit the workers' `secrets`, `env`, `envFrom` and `serviceAccountName` unless set here.
+# The workers back up each zone continuously. A region with a `url` is installed only if each of its
+# zones has a destination, or `enabled` is false.
 backup:
+  enabled: true
+  # Identical in all regions of a zone.
   destinations: {}
   #  eu: s3://hearth-backup-eu/mesh
-  schedule: "17 */6 * * *"
-  # A backup that takes longer is stopped, so that it cannot block later ones.
-  deadlineSeconds: 18000
-  # Further arguments of the command, such as [--quick].
-  extraArgs: []
-  # Renders Jobs that restore the zones instead. Use it only with `helm template`, as in the guide.
+  # Renders Jobs that restore the zones. Use it only with `helm template`, as in the guide. They
+  # inherit the workers' `secrets`, `env`, `envFrom`, `volumes`, `volumeMounts` and `serviceAccountName`.
   restore: false
+  # Further arguments of the restore, such as [--backup, ID].
+  extraArgs: []
   resources:
     requests: { cpu: 250m, memory: 512Mi }
 
-# One CronJob for each zone in `zones`, which compacts and restarts the database's pods. It requires
-# secrets.admin, and accepts the pod settings above except `egress` and `serviceAccountName`.
-purge:
-  # Purge each zone from only one of its regions, and never two zones at the same time.
-  zones: {}
-  #  eu: { schedule: "0 2 1,16 * *", servers: [NAMESPACE/POD, NAMESPACE/POD/CONTEXT] }
-  # Built from deploy/Dockerfile with --target purge.
+# Runs `hearth upkeep`, which repairs and purges the database's pods through `kubectl exec`. A region
+# with a `url` is installed only if it has `servers`, or `external` is true.
+# It accepts the pod settings above except `egress` and `serviceAccountName`.
+upkeep:
+  # All database pods of this region, as NAMESPACE/POD.
+  servers: []
+  # Set this if the servers are outside the cluster, and you run `hearth upkeep` for them.
+  external: false
+  # Built from deploy/Dockerfile with --target upkeep.
   image: ""
-  # The container in the database's pods that has nodetool and cqlsh.
+  # The container in the database's pods that has nodetool.
   container: cassandra
-  # A purge that takes longer is stopped, so that it cannot block later ones.
-  deadlineSeconds: 432000
+  # Restarts ScyllaDB inside that container. Cassandra is never restarted.
+  restart: supervisorctl restart scylla
   resources:
-    requests: { cpu: 100m, memory: 128Mi }
+    requests: { cpu: 100m, memory: 256Mi }
 
 podSecurityContext:
   runAsNonRoot: true

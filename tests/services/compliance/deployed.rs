@@ -1,7 +1,7 @@
 //! Erases a user in a deployment on Cassandra, S3 and OpenSearch, follows the instructions of
 //! `hearth admin purge`, and then searches every file of every server.
 
-mod script;
+mod upkeep;
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -3,9 +3,10 @@
 //! | module | purpose |
 //! |---|---|
 //! | `plan` | reads and validates the plan |
-//! | `nodes` | the configuration and units of cores, edges and workers |
+//! | `nodes` | the configuration and units of cores, edges, workers and `hearth upkeep` |
 //! | `database` | the settings of the database servers |
 //! | `layout` | rejects changes to the database cluster that would strand its data |
+//! | `safety` | finds what a plan lacks for production |
 //! | `secrets` | keys, passwords and certificates, which later runs keep |
 //! | `output` | compares the files with the directory, and writes those that differ |
 //! | `report` | what has changed, and what the operator must do next |
@@ -19,6 +20,7 @@ mod nodes;
 mod output;
 pub(crate) mod plan;
 mod report;
+mod safety;
 mod secrets;
 #[cfg(test)]
 mod tests;
@@ -86,6 +88,11 @@ fn generate(path: &Path, dir: &Path, days: u32, force: bool) -> anyhow::Result<R
     let stranding = output.previous_layout().map(|it| it.check_change(&plan)).unwrap_or_default();
     let is_same_cluster = stranding.is_empty();
     errors.extend(stranding.into_iter().filter(|_| !force));
+    // A deployment that exists must still be able to change, so its gaps become steps.
+    let mut gaps = safety::gaps(&plan);
+    if previous_world.is_none() && errors.is_empty() {
+        errors.append(&mut gaps);
+    }
     if !errors.is_empty() {
         // A shared setting has the same error on every host.
         errors.sort_by_key(|error| (error.line, error.problem.clone()));
@@ -96,5 +103,9 @@ fn generate(path: &Path, dir: &Path, days: u32, force: bool) -> anyhow::Result<R
     cluster.add_settings(&mut output);
     secrets::add(&plan, &cluster, days, &mut output)?;
     let changes = output.write(&plan)?;
-    Ok(Report::new(&plan, previous_world.as_ref(), dir, changes, is_same_cluster))
+    let mut report = Report::new(&plan, previous_world.as_ref(), dir, changes, is_same_cluster);
+    let steps =
+        gaps.iter().map(|gap| format!("Change the plan, because {}: {}.", gap.problem, gap.hint));
+    report.next.extend(steps);
+    Ok(report)
 }

@@ -36,14 +36,13 @@ worker:
   env: [{ name: AWS_REGION, value: eu-west-1 }]
   envFrom: [{ secretRef: { name: buckets } }]
   storage: { className: fast }
-backup:
-  destinations: { eu: "file:///backup" }
   volumes: [{ name: backup, persistentVolumeClaim: { claimName: backup } }]
   volumeMounts: [{ name: backup, mountPath: /backup }]
-purge:
-  image: localhost/hearth-purge
-  zones:
-    eu: { schedule: "0 2 1,16 * *", servers: [default/db-0, default/db-1, database/db-0/us-east] }
+backup:
+  destinations: { eu: "file:///backup" }
+upkeep:
+  image: localhost/hearth-upkeep
+  servers: [default/db-0, default/db-1, hearth/db-2]
 networkPolicy:
   meshFrom: [{ ipBlock: { cidr: 10.0.0.0/8 } }]
   clientsFrom: [{ ipBlock: { cidr: 10.1.0.0/16 } }]

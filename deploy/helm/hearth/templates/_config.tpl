@@ -102,9 +102,20 @@ url = {{ toJson $region.url }}
 {{- end }}
 {{- end }}
 
+{{/* The workers' services file. */}}
+{{- define "hearth.services" -}}
+{{- $services := set (deepCopy .Values.services) "dir" "/var/lib/hearth/services" }}
+{{- $backups := list }}
+{{- range $zone, $url := .Values.backup.destinations }}
+  {{- $backups = append $backups (dict "zone" $zone "to" $url) }}
+{{- end }}
+{{- with $backups }}{{ $_ := set $services "backup" . }}{{ end }}
+{{- if not .Values.backup.enabled }}{{ $_ := set $services "no_backups" true }}{{ end }}
+{{- include "hearth.toml" $services }}
+{{- end }}
+
 {{/* The contents of /etc/hearth/config. */}}
 {{- define "hearth.files" -}}
-{{- $services := set (deepCopy .Values.services) "dir" "/var/lib/hearth/services" }}
 {{- $files := dict
   "world.toml" .Values.world
   "nodes.toml" (include "hearth.nodes" . | trim)
@@ -113,7 +124,7 @@ url = {{ toJson $region.url }}
 {{- $roles := list "edge" }}
 {{- if (include "hearth.region" . | fromJson).replicas.core }}
   {{- $roles = list "core" "edge" "worker" }}
-  {{- $_ := set $files "services.toml" (include "hearth.toml" $services) }}
+  {{- $_ := set $files "services.toml" (include "hearth.services" .) }}
 {{- end }}
 {{- range $roles }}
   {{- $_ := set $files (print . ".toml") (include "hearth.config" (list $ .)) }}

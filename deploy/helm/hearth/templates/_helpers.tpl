@@ -35,7 +35,7 @@ labels:
 {{- end }}
 
 {{/*
-The metadata of a zone's job. Takes (list ROOT ACTION ZONE). A CronJob's name has at most 52 characters
+The metadata of a zone's job. Takes (list ROOT ACTION ZONE). Its name has at most 52 characters
 and cannot end with a hyphen, so a name that does not fit is cut and ends with a hash.
 */}}
 {{- define "hearth.jobMetadata" -}}
@@ -91,4 +91,22 @@ and cannot end with a hyphen, so a name that does not fit is cut and ends with a
 {{- define "hearth.roles" -}}
 {{- $replicas := (include "hearth.region" . | fromJson).replicas -}}
 [{{ if $replicas.core }}"core", {{ end }}"edge"{{ if $replicas.worker }}, "worker"{{ end }}]
+{{- end }}
+
+{{/* Returns a JSON list of what the region lacks for production. Without a `url`, it is a trial. */}}
+{{- define "hearth.gaps" -}}
+{{- $region := include "hearth.regionName" . }}
+{{- $replicas := (include "hearth.region" . | fromJson).replicas }}
+{{- $gaps := list }}
+{{- if and $replicas.core (dig $region "url" "" .Values.regions) }}
+  {{- range (fromToml .Values.world).zone }}
+    {{- if and $.Values.backup.enabled (has $region .regions) (not (hasKey $.Values.backup.destinations .name)) }}
+      {{- $gaps = append $gaps (printf "zone %s has no backups: set backup.destinations.%s, or backup.enabled=false" .name .name) }}
+    {{- end }}
+  {{- end }}
+  {{- if not (or .Values.upkeep.servers .Values.upkeep.external) }}
+    {{- $gaps = append $gaps "nothing repairs and purges the database: list its pods in upkeep.servers, or run `hearth upkeep` for its servers and set upkeep.external=true" }}
+  {{- end }}
+{{- end }}
+{{- toJson $gaps }}
 {{- end }}

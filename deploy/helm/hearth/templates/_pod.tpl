@@ -1,10 +1,10 @@
 {{/*
 The pod template of every workload. Takes a dict:
   root       the chart's context
-  component  core, edge, worker, schema, backup or purge
+  component  core, edge, worker, schema, backup or upkeep
   role       the role whose configuration file it uses
   pod        its pod settings from the values
-  args       the arguments of hearth, or of the purge script
+  args       the arguments of hearth
 */}}
 {{- define "hearth.pod" -}}
 {{- $values := .root.Values }}
@@ -19,7 +19,7 @@ The pod template of every workload. Takes a dict:
 {{- $readAtStart := list $config (omit (fromToml $values.world) "tenant" "issuer") }}
 {{- $region := include "hearth.region" .root | fromJson }}
 {{- $readAtStart = append $readAtStart (eq .role "edge" | ternary $region.url $region.domain) }}
-{{- if $config.services }}{{ $readAtStart = append $readAtStart $values.services }}{{ end -}}
+{{- if $config.services }}{{ $readAtStart = append $readAtStart (include "hearth.services" .root) }}{{ end -}}
 metadata:
   labels:
     {{- merge (dict) $selector (.pod.podLabels | default dict) | toYaml | nindent 4 }}
@@ -27,7 +27,7 @@ metadata:
     checksum/config: {{ toJson $readAtStart | sha256sum | quote }}
     {{- with .pod.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  automountServiceAccountToken: {{ eq .component "purge" }}
+  automountServiceAccountToken: {{ eq .component "upkeep" }}
   # Service links would add variables that start with HEARTH_.
   enableServiceLinks: false
   securityContext: {{- toYaml $values.podSecurityContext | nindent 4 }}
@@ -64,7 +64,7 @@ spec:
               matchLabels: {{- toYaml $selector | nindent 16 }}
   {{- end }}
   {{- end }}
-  {{- else }}
+  {{- else if ne .component "upkeep" }}
   restartPolicy: Never
   {{- end }}
   {{- if $hasIssuer }}
@@ -73,13 +73,12 @@ spec:
   containers:
     - name: hearth
       imagePullPolicy: {{ $values.image.pullPolicy }}
-      {{- if eq .component "purge" }}
+      {{- if eq .component "upkeep" }}
       image: {{ quote .pod.image }}
-      args: {{ toJson .args }}
       {{- else }}
       image: {{ include "hearth.image" .root }}
-      args: {{ concat .args (list "--config" $file) | toJson }}
       {{- end }}
+      args: {{ concat .args (list "--config" $file) | toJson }}
       terminationMessagePolicy: FallbackToLogsOnError
       securityContext: {{ include "hearth.containerSecurity" . }}
       {{- with pick .pod "resources" "envFrom" }}{{ toYaml . | nindent 6 }}{{ end }}
@@ -180,7 +179,7 @@ spec:
 {{- if eq .role "edge" }}
 keys: {{ quote $values.secrets.keys }}
 {{ with $values.edge.tlsSecret }}tls: {{ quote . }}{{ end }}
-{{- else if ne .component "purge" }}
+{{- else }}
 {{ with $values.secrets.store }}store: {{ quote . }}{{ end }}
 {{- end }}
 {{- range .pod.secrets }}

@@ -26,12 +26,6 @@ spec:
     - ports: [{ port: 9400, protocol: TCP }]
       from: {{ toJson . }}
     {{- end }}
-    {{- if and (eq . "core") $.Values.purge.zones }}
-    - ports: [{ port: 9400, protocol: TCP }]
-      from:
-        - podSelector:
-            matchLabels: {{- include "hearth.roleSelector" (list $ "purge") | nindent 14 }}
-    {{- end }}
     {{- if eq . "edge" }}
     - ports: [{ port: 8080, protocol: TCP }, { port: 1883, protocol: TCP }]
       {{- with $policy.clientsFrom }}

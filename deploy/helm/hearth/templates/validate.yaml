@@ -34,40 +34,47 @@
 
 {{- with .Values.backup }}
   {{- if and .restore (not .destinations) }}{{ fail "backup.restore requires backup.destinations" }}{{ end }}
+  {{- if and .destinations (not .enabled) }}{{ fail "backup.destinations requires backup.enabled" }}{{ end }}
   {{- range $url := .destinations }}
     {{- $isKept := not (hasPrefix "file://" $url) }}
-    {{- range $.Values.backup.volumeMounts }}
+    {{- range $.Values.worker.volumeMounts }}
       {{- $isKept = or $isKept (hasPrefix (print "file://" (clean .mountPath) "/") (print $url "/")) }}
     {{- end }}
-    {{- if not $isKept }}{{ fail (print $url " is not in backup.volumeMounts, so it would vanish with the pod") }}{{ end }}
+    {{- if not $isKept }}{{ fail (print $url " is not in worker.volumeMounts, so it would vanish with the pod") }}{{ end }}
   {{- end }}
 {{- end }}
 
 {{- $region := include "hearth.regionName" . }}
 {{- $workers := int (include "hearth.region" . | fromJson).replicas.worker }}
-{{- $zones := list }}
+{{- $zones := dict }}
 {{- range (fromToml .Values.world).zone }}
-  {{- if has $region .regions }}{{ $zones = append $zones .name }}{{ end }}
+  {{- if has $region .regions }}{{ $_ := set $zones .name .regions }}{{ end }}
 {{- end }}
 {{- range keys .Values.backup.destinations }}
-  {{- if not (has . $zones) }}
+  {{- if not (hasKey $zones .) }}
     {{- fail (printf "backup.destinations: %s is not a zone of region %s" . $region) }}
   {{- end }}
+  {{- if not $workers }}{{ fail (print "backup.destinations requires a worker in " $region) }}{{ end }}
 {{- end }}
-{{- range keys .Values.purge.zones }}
-  {{- if not (has . $zones) }}{{ fail (printf "purge.zones: %s is not a zone of region %s" . $region) }}{{ end }}
+
+{{- /* A release that exists must still be able to change. Its notes name what it lacks. */}}
+{{- if .Release.IsInstall }}
+  {{- with include "hearth.gaps" . | fromJsonArray }}{{ fail (join "; " .) }}{{ end }}
 {{- end }}
 
 {{- /* Without a bucket, files are on one worker's volume, which no other pod can read. */}}
 {{- range $service, $settings := pick .Values.services "media" "compliance" }}
   {{- if and $workers (kindIs "map" $settings) }}
-    {{- $withoutBucket := $zones }}
-    {{- range $settings.bucket }}
-      {{- if eq .region $region }}{{ $withoutBucket = without $withoutBucket .zone }}{{ end }}
-    {{- end }}
-    {{- range $withoutBucket }}
-      {{- if or (gt $workers 1) (hasKey $.Values.backup.destinations .) }}
-        {{- fail (printf "backups and multiple workers require services.%s.bucket for zone %s in %s" $service . $region) }}
+    {{- range $zone, $regions := $zones }}
+      {{- $needed := gt $workers 1 | ternary (list $region) list }}
+      {{- if and $.Release.IsInstall (hasKey $.Values.backup.destinations $zone) (gt (len $regions) 1) }}
+        {{- $needed = $regions }}
+      {{- end }}
+      {{- range $settings.bucket }}
+        {{- if eq .zone $zone }}{{ $needed = without $needed .region }}{{ end }}
+      {{- end }}
+      {{- range $needed }}
+        {{- fail (printf "multiple workers, and backups of several regions, require services.%s.bucket for zone %s in %s" $service $zone .) }}
       {{- end }}
     {{- end }}
   {{- end }}

@@ -1,4 +1,5 @@
-//! The plan: a world file with the further sections `[database]`, `[settings]` and `[[host]]`.
+//! The plan: a world file with the further sections `[database]`, `[services]`, `[settings]` and
+//! `[[host]]`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,8 +13,12 @@ use topology::{Founding, MeshId, RegionState, World};
 use wire::ids::NodeName;
 
 use super::SECRETS;
+use crate::services::Services;
 
 pub(super) const FORCE_HINT: &str = "pass --force if the deployment has never run";
+
+const WORKER_SERVICES: &str = "dir = \"/var/lib/hearth-worker\"\n\
+                               [push]\n[search]\n[media]\n[hooks]\n[moderation]\n[compliance]\n";
 
 /// Values by section and key.
 pub(crate) type Settings = BTreeMap<String, BTreeMap<String, Located<toml::Value>>>;
@@ -25,6 +30,11 @@ section! {
         /// that key, and a relative path names a file beside the plan, which is copied. The section
         /// `database` holds top-level keys of cassandra.yaml or scylla.yaml.
         settings: Settings = default("{}"),
+        /// The content of services.toml for the workers, unless the setting `services.file` names
+        /// another. They run every service, also one that has no section here.
+        services: BTreeMap<String, toml::Value> = default("{}"),
+        /// Allows edges with an http:// URL, to which clients send passwords and messages unencrypted.
+        plain_http: bool = default("false"),
         database: Database = nested(),
         hosts as "host": Vec<Located<Host>> = nested(),
     }
@@ -129,6 +139,8 @@ pub(super) struct Plan {
     /// The plan without the keys of [`PlanFile`].
     pub(super) world_text: String,
     pub(super) settings: Settings,
+    services: BTreeMap<String, toml::Value>,
+    pub(super) plain_http: bool,
     pub(super) database: Database,
     pub(super) hosts: Vec<Located<Host>>,
 }
@@ -144,6 +156,12 @@ impl Plan {
             root.reject_unknown(&fields.map(|field| field.key).collect::<Vec<_>>());
             let (world, file) = (World::read(root), PlanFile::read(root));
             let (world, file) = world.zip(file)?;
+            let table = root.table("services")?;
+            let services = table.read::<Services>()?;
+            let mut zones = world.zones.iter();
+            if let Some(error) = zones.find_map(|it| services.backup_location(&world, it).err()) {
+                table.error(format!("{error:#}"), "correct `backup` under [services]");
+            }
             for (index, host) in file.hosts.iter().enumerate() {
                 check_host(host, &file.hosts[..index], &world, root.errors());
             }
@@ -157,12 +175,45 @@ impl Plan {
                 Some((world, file))
             })
         });
-        let (world, PlanFile { settings, database, hosts }) =
+        let (world, PlanFile { settings, services, plain_http, database, hosts }) =
             checked.map_err(|errors| LoadError::Invalid { path: path.to_owned(), errors })?;
         let mut table: toml::Table = text.parse()?;
         table.retain(|key, _| PlanFile::FIELDS.iter().all(|field| field.key != key));
         let world_text = table.to_string();
-        Ok(Self { path: path.to_owned(), text, world, world_text, settings, database, hosts })
+        Ok(Self {
+            path: path.to_owned(),
+            text,
+            world,
+            world_text,
+            settings,
+            services,
+            plain_http,
+            database,
+            hosts,
+        })
+    }
+
+    /// Returns the services file of a worker whose settings name none.
+    pub(super) fn worker_services(&self) -> toml::Table {
+        let mut file: toml::Table = WORKER_SERVICES.parse().expect("the defaults are valid");
+        file.extend(self.services.clone());
+        file
+    }
+
+    /// Returns the hosts that run `hearth upkeep`. The servers of a retired region need none.
+    pub(super) fn upkeep_hosts(&self) -> impl Iterator<Item = &Located<Host>> {
+        let has_zone = |host: &Host| {
+            let region = self.world.region_by_name(&host.region);
+            region.is_some_and(|region| self.world.zones_of(region.id).next().is_some())
+        };
+        self.hosts.iter().filter(move |host| host.has(Role::Database) && has_zone(host))
+    }
+
+    /// Returns the first line that mentions the name of a region or zone.
+    pub(super) fn line_of_name(&self, name: &str) -> usize {
+        let [double, single] =
+            ['"', '\''].map(|it| self.line_containing(&format!("{it}{name}{it}")));
+        if double > 1 { double } else { single }
     }
 
     /// Returns the first line that contains `text` and is not a comment.

@@ -89,6 +89,8 @@ impl Report {
             );
             self.add_step(&hosts, &action);
         }
+        let timers = self.hosts(Change::Removed, |file| file == "systemd/hearth-backup@.timer");
+        self.add_step(&timers, "disable any `hearth-backup@ZONE.timer`, which the nodes replace");
         let changed = &self.hosts(Change::Added, |_| true) | &self.hosts(Change::Updated, |_| true);
         self.add_step(&changed, "copy the machine's folder there and run its install.sh as root");
         let added = self.hosts(Change::Added, is_server);
@@ -102,6 +104,11 @@ impl Report {
             |file: &str| file.starts_with("cassandra/") || file.starts_with("scylla/");
         let updated = self.hosts(Change::Updated, is_of_server);
         self.add_step(&updated, "restart the database, one server at a time");
+        // On a new host, the agent starts together with the database.
+        let is_of_agent = |file: &str| file.contains("upkeep");
+        let agents =
+            &self.hosts(Change::Added, is_of_agent) | &self.hosts(Change::Updated, is_of_agent);
+        self.add_step(&(&agents - &added), "run `systemctl restart hearth-upkeep`");
     }
 
     fn add_starts(&mut self, has_new_topology: bool) {

@@ -58,6 +58,10 @@ pub(super) fn add(
             store_files.iter().for_each(|(name, text)| output.add(path(name), text));
         }
     }
+    for host in plan.upkeep_hosts() {
+        let path = |name: &str| host.path(&format!("upkeep/{name}"));
+        store_files.iter().for_each(|(name, text)| output.add(path(name), text));
+    }
     Ok(())
 }
 

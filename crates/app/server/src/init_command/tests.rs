@@ -8,6 +8,8 @@ use super::*;
 use crate::node_process::config::{CoreConfig, EdgeConfig};
 use crate::node_process::context::NodeContext;
 
+const TRIAL: &str = include_str!("trial.toml");
+
 struct Fixture(tempfile::TempDir);
 
 impl Fixture {
@@ -52,7 +54,7 @@ fn nodes_accept_their_folders_and_each_secret_goes_only_where_it_is_read() {
     let init = Fixture::new();
     fs::write(init.0.path().join("chat.pem"), "of the edges").unwrap();
     let settings = "[settings.edge]\ntls_cert = 'chat.pem'\ntls_key = '/etc/ssl/chat.key'\n";
-    let plan = format!("{EXAMPLE}{settings}");
+    let plan = format!("{TRIAL}{settings}");
     assert!(init.run(&plan, false).unwrap_err().contains("use https://"));
     init.run(&plan.replace("http://", "https://").replace(":8080", ""), false).unwrap();
     let core = CoreConfig::read(&init.path("us-2/core.toml")).unwrap();
@@ -71,7 +73,9 @@ fn nodes_accept_their_folders_and_each_secret_goes_only_where_it_is_read() {
         let of_hosts = copies.filter(|(path, _)| !path.starts_with("secrets/"));
         of_hosts.map(|(path, _)| path.rsplit_once('/').unwrap().0).collect()
     };
-    assert_eq!(holders("database.password"), ["ap-2/core", "eu-2/core", "us-2/core"]);
+    let readers =
+        ["ap-1/upkeep", "ap-2/core", "eu-1/upkeep", "eu-2/core", "us-1/upkeep", "us-2/core"];
+    assert_eq!(holders("database.password"), readers);
     assert_eq!(holders("stream.pem"), ["ap-2/edge", "eu-2/edge", "us-2/edge"]);
     for secret in ["ca.key.pem", "database-ca.key.pem", "database-admin.password"] {
         assert_eq!(holders(secret), [""; 0], "{secret}");
@@ -81,13 +85,12 @@ fn nodes_accept_their_folders_and_each_secret_goes_only_where_it_is_read() {
 #[test]
 fn adding_moving_and_removing_a_host_changes_only_the_list_of_nodes_elsewhere() {
     let init = Fixture::new();
-    init.run(EXAMPLE, false).unwrap();
+    init.run(TRIAL, false).unwrap();
     let first = init.files();
-    assert_eq!(init.run(EXAMPLE, false).unwrap(), "nothing changed");
+    assert_eq!(init.run(TRIAL, false).unwrap(), "nothing changed");
     for (address, step) in [("10.1.0.13", "enable --now --no-block"), ("eu-3.internal", "restart")]
     {
-        let report =
-            init.run(&(EXAMPLE.to_owned() + &host("eu-3", address, "core")), false).unwrap();
+        let report = init.run(&(TRIAL.to_owned() + &host("eu-3", address, "core")), false).unwrap();
         let steps: Vec<_> = report.lines().filter(|line| line.contains("systemctl")).collect();
         assert_eq!(steps.len(), 1, "{report}");
         assert!(
@@ -99,7 +102,7 @@ fn adding_moving_and_removing_a_host_changes_only_the_list_of_nodes_elsewhere() 
             assert!(path.ends_with("/nodes.toml") || path == "state.json", "{path}");
         }
     }
-    assert!(init.run(EXAMPLE, false).unwrap().contains("eu-3: removed"));
+    assert!(init.run(TRIAL, false).unwrap().contains("eu-3: removed"));
     for (path, text) in init.files() {
         let is_list = path.ends_with("/revoked.txt") || path == "state.json";
         assert!(first[&path] == text || is_list, "{path}");
@@ -113,7 +116,7 @@ fn a_later_database_server_is_never_its_own_seed() {
         [("cassandra", "cassandra/cassandra.yaml"), ("scylladb", "scylla/scylla.yaml")]
     {
         let init = Fixture::new();
-        let plan = EXAMPLE.replace("type = \"cassandra\"", &format!("type = '{kind}'"));
+        let plan = TRIAL.replace("type = \"cassandra\"", &format!("type = '{kind}'"));
         let plan =
             plan + "[settings.database]\nnum_tokens = 4\n" + &host("a", "10.1.0.9", "database");
         init.run(&plan.replace(&host("a", "10.1.0.9", "database"), ""), false).unwrap();
@@ -137,7 +140,7 @@ fn a_mistake_gets_its_line_and_a_hint_and_nothing_is_written() {
         ("name = \"us-2\"", "name = 'eu-2'", "unique name"),
         ("name = \"us-2\"", "name = '../up'", "a-z, 0-9 and -"),
         ("roles = [\"database\"]", "roles = ['db']", "expected one of"),
-        ("url = \"http://10.2.0.12:8080\"", "url = '10.2.0.12'", "http://host:port"),
+        ("url = \"http://127.0.0.2:8080\"", "url = '10.2.0.12'", "http://host:port"),
         ("lat = 39.04", "lat = 390", "from -90 to 90"),
         ("[database]", "[databse]", "did you mean \"database\""),
         ("# [settings.edge]", "[settings]\nlog.levl = 'debug'", "did you mean \"log.level\""),
@@ -150,8 +153,8 @@ fn a_mistake_gets_its_line_and_a_hint_and_nothing_is_written() {
         ("# [settings.edge]", "[settings]\nservices.file = 'absent'", "beside the plan"),
     ] {
         let init = Fixture::new();
-        let line = EXAMPLE.lines().position(|it| it == right).unwrap() + wrong.lines().count();
-        let error = init.run(&EXAMPLE.replacen(right, wrong, 1), false).unwrap_err();
+        let line = TRIAL.lines().position(|it| it == right).unwrap() + wrong.lines().count();
+        let error = init.run(&TRIAL.replacen(right, wrong, 1), false).unwrap_err();
         assert!(error.contains(&format!("plan.toml, line {line}: ")), "{wrong}: {error}");
         assert!(error.contains(hint) && !error.contains(" | "), "{wrong}: {error}");
         assert!(!init.path("").exists(), "{wrong}");
@@ -162,7 +165,7 @@ fn a_mistake_gets_its_line_and_a_hint_and_nothing_is_written() {
 fn settings_with_which_a_node_would_not_start_are_rejected() {
     let rio = "[[region]]\nid = 4\nname = 'rio'\nlat = -23\nlon = -43\ncores = 0\n".to_owned()
         + &host("br-1", "10.4.0.1", "edge").replace("eu-west", "rio")
-        + "url = 'http://10.4.0.1:8080'\n[settings.redis]\nzones = { global = ['cache'] }";
+        + "url = 'http://127.0.0.4:8080'\n[settings.redis]\nzones = { global = ['cache'] }";
     let mut accepted = Vec::new();
     for (addition, problem) in [
         (rio.as_str(), "may not be stored in rio"),
@@ -172,7 +175,7 @@ fn settings_with_which_a_node_would_not_start_are_rejected() {
         ("[settings.database]\ncommitlog_sync = 'periodic'", "set commitlog_sync: batch"),
         ("[settings.database]\npaxos_variant = 'v1'", "set paxos_variant: v2"),
     ] {
-        let plan = format!("{EXAMPLE}{addition}");
+        let plan = format!("{TRIAL}{addition}");
         let line = format!("line {}: ", plan.lines().count());
         match Fixture::new().run(&plan, false) {
             Ok(_) => accepted.push(addition),
@@ -184,7 +187,7 @@ fn settings_with_which_a_node_would_not_start_are_rejected() {
 
 #[test]
 fn a_secure_url_without_a_certificate_needs_a_proxy() {
-    let plan = EXAMPLE.replace("http://10.2.0.12:8080", "https://us.example.org");
+    let plan = TRIAL.replace("http://127.0.0.2:8080", "https://127.0.0.2");
     let step = "On us-2, put a proxy";
     assert!(Fixture::new().run(&plan, false).unwrap().contains(step));
     let plan = plan + "[settings.edge]\nproxies = ['10.2.0.1']";
@@ -194,9 +197,9 @@ fn a_secure_url_without_a_certificate_needs_a_proxy() {
 #[test]
 fn a_new_region_must_join_and_keep_the_founding_regions() {
     let init = Fixture::new();
-    init.run(EXAMPLE, false).unwrap();
+    init.run(TRIAL, false).unwrap();
     let hosts = host("n-1", "10.4.0.1", "core") + &host("n-2", "10.4.0.2", "database");
-    let plan = EXAMPLE.replace("\"ap-south\"]", "'ap-south', 'north']\n#founding")
+    let plan = TRIAL.replace("\"ap-south\"]", "'ap-south', 'north']\n#founding")
         + &hosts.replace("eu-west", "north")
         + "[[region]]\nid = 4\nname = 'north'\nlat = 59\nlon = 18\n";
     let error = init.run(&plan, false).unwrap_err();
@@ -210,10 +213,10 @@ fn a_new_region_must_join_and_keep_the_founding_regions() {
 #[test]
 fn edits_and_secrets_are_replaced_only_with_force() {
     let init = Fixture::new();
-    init.run(EXAMPLE, false).unwrap();
+    init.run(TRIAL, false).unwrap();
     fs::write(init.path("eu-2/core.toml"), "edited").unwrap();
-    assert_eq!(init.run(EXAMPLE, false).unwrap(), "eu-2: kept your edits to core.toml");
-    let (before, plan) = (init.files(), format!("{EXAMPLE}[settings.log]\nlevel = 'debug'"));
+    assert_eq!(init.run(TRIAL, false).unwrap(), "eu-2: kept your edits to core.toml");
+    let (before, plan) = (init.files(), format!("{TRIAL}[settings.log]\nlevel = 'debug'"));
     assert!(init.run(&plan, false).unwrap_err().contains("eu-2/core.toml would be lost"));
     assert_eq!(init.files(), before);
     init.run(&plan, true).unwrap();
@@ -226,7 +229,7 @@ fn edits_and_secrets_are_replaced_only_with_force() {
 #[test]
 fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
     let init = Fixture::new();
-    init.run(EXAMPLE, false).unwrap();
+    init.run(TRIAL, false).unwrap();
     let first = init.files();
     let serials = mesh::serials_of_pem(&first["eu-2/edge/node.pem"]).unwrap();
     fs::write(init.path("secrets/revoked.txt"), &serials[0]).unwrap();
@@ -234,7 +237,7 @@ fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
     let expiring = ca.issue_pem(&"r2/core/us-2".parse().unwrap(), 0).unwrap();
     fs::write(init.path("us-2/core/node.pem"), &expiring.cert).unwrap();
     fs::write(init.path("us-2/core/node.key.pem"), &expiring.key).unwrap();
-    assert!(!init.run(EXAMPLE, false).unwrap().contains("restart"));
+    assert!(!init.run(TRIAL, false).unwrap().contains("restart"));
     let now = init.files();
     let renewed =
         now.keys().filter(|path| path.ends_with("/node.pem") && now[*path] != first[*path]);
@@ -245,7 +248,7 @@ fn revoked_and_expiring_certificates_are_replaced_without_a_restart() {
 #[test]
 fn a_removed_node_is_revoked_even_if_its_folder_is_gone_and_its_name_returns() {
     let init = Fixture::new();
-    let plan = EXAMPLE.to_owned() + &host("old", "10.1.0.99", "core");
+    let plan = TRIAL.to_owned() + &host("old", "10.1.0.99", "core");
     let mut serials = Vec::new();
     for _ in 0..2 {
         init.run(&plan, false).unwrap();
@@ -253,7 +256,7 @@ fn a_removed_node_is_revoked_even_if_its_folder_is_gone_and_its_name_returns() {
         fs::remove_dir_all(init.path("old")).unwrap();
     }
     assert_eq!(init.files()["secrets/revoked.txt"], "");
-    init.run(EXAMPLE, false).unwrap();
+    init.run(TRIAL, false).unwrap();
     init.run(&plan, false).unwrap();
     let files = init.files();
     for (path, list) in files.iter().filter(|(path, _)| path.ends_with("/revoked.txt")) {
@@ -271,8 +274,8 @@ fn a_removed_node_is_revoked_even_if_its_folder_is_gone_and_its_name_returns() {
 #[test]
 fn a_replaced_database_server_is_erased_last() {
     let init = Fixture::new();
-    init.run(EXAMPLE, false).unwrap();
-    let plan = EXAMPLE.replace("\"eu-1\"", "'b'").replace("10.1.0.11", "10.1.0.8");
+    init.run(TRIAL, false).unwrap();
+    let plan = TRIAL.replace("\"eu-1\"", "'b'").replace("10.1.0.11", "10.1.0.8");
     let report = init.run(&plan, false).unwrap();
     let steps = ["install.sh as", "#replacing-a-server", "On b, start", "hearth@core", "erase"];
     assert!(steps.map(|step| report.find(step).expect(step)).is_sorted(), "{report}");
@@ -280,7 +283,7 @@ fn a_replaced_database_server_is_erased_last() {
 
 #[test]
 fn a_change_that_strands_the_data_needs_force_and_erases_nothing() {
-    let first = EXAMPLE.to_owned() + &host("a", "10.1.0.9", "database");
+    let first = TRIAL.to_owned() + &host("a", "10.1.0.9", "database");
     let external = "[settings.store]\ncontact_points = ['db']\n\
                     datacenters = { eu-west = 'a', us-east = 'b', ap-south = 'c' }";
     let without_servers =
@@ -308,14 +311,14 @@ fn a_change_that_strands_the_data_needs_force_and_erases_nothing() {
 #[test]
 fn a_point_of_presence_gets_no_database_secret_and_can_be_removed_again() {
     let init = Fixture::new();
-    init.run(EXAMPLE, false).unwrap();
+    init.run(TRIAL, false).unwrap();
     let region = "[[region]]\nid = 4\nname = 'rio'\nlat = -23\nlon = -43\ncores = 0\n";
     let plan = |role: &str| {
         let host = host("br-1", "10.4.0.1", role).replace("eu-west", "rio");
-        format!("{EXAMPLE}{region}{host}url = 'http://10.4.0.1:8080'\n")
+        format!("{TRIAL}{region}{host}url = 'http://127.0.0.4:8080'\n")
     };
     assert!(init.run(&plan("core"), false).unwrap_err().contains("has only edges"));
-    assert!(init.run(&(EXAMPLE.to_owned() + region), false).unwrap_err().contains("has no edge"));
+    assert!(init.run(&(TRIAL.to_owned() + region), false).unwrap_err().contains("has no edge"));
 
     let report = init.run(&plan("edge"), false).unwrap();
     assert!(!report.contains("schema") && !report.contains("hearth region"), "{report}");
@@ -326,13 +329,13 @@ fn a_point_of_presence_gets_no_database_secret_and_can_be_removed_again() {
     for (path, text) in files.iter().filter(|(path, _)| path.starts_with("br-1/")) {
         assert!(!path.contains("database") && !text.contains(password), "{path}");
     }
-    assert!(init.run(EXAMPLE, false).unwrap().contains("br-1: removed"));
+    assert!(init.run(TRIAL, false).unwrap().contains("br-1: removed"));
 }
 
 #[test]
 fn the_roles_of_cassandra_are_replicated_to_every_region() {
     let init = Fixture::new();
-    init.run(EXAMPLE, false).unwrap();
+    init.run(TRIAL, false).unwrap();
     let statement = &init.files()[database::REPLICATION_FILE];
     assert_eq!(statement.matches("': 1").count(), 3, "{statement}");
 }
@@ -340,9 +343,69 @@ fn the_roles_of_cassandra_are_replicated_to_every_region() {
 #[test]
 fn only_a_worker_gets_a_default_services_file() {
     let init = Fixture::new();
-    init.run(&(EXAMPLE.to_owned() + &host("eu-3", "10.1.0.13", "worker")), false).unwrap();
+    init.run(&(TRIAL.to_owned() + &host("eu-3", "10.1.0.13", "worker")), false).unwrap();
     let files = init.files();
     let services: Vec<_> = files.keys().filter(|path| path.ends_with("/services.toml")).collect();
     assert_eq!(services, ["eu-3/worker/services.toml"]);
     assert!(files["eu-3/worker.toml"].contains("worker/services.toml"));
+}
+
+#[test]
+fn the_example_backs_up_and_gives_every_database_server_an_agent() {
+    let init = Fixture::new();
+    let report = init.run(EXAMPLE, false).unwrap();
+    assert!(!report.contains("Change the plan") && !report.contains("upkeep"), "{report}");
+    let files = init.files();
+    for region in ["eu", "us", "ap"] {
+        let path = init.path(&format!("{region}-1/worker/services.toml"));
+        let services = crate::services::Services::read(Some(&path)).unwrap();
+        assert!(services.push.is_some() && services.compliance.unwrap().buckets.len() == 3);
+        assert!(fs::read_to_string(path).unwrap().contains("s3://example-backups/hearth"));
+        for host in (1..=3).map(|n| format!("{region}-db-{n}")) {
+            let config = CoreConfig::read(&init.path(&format!("{host}/upkeep.toml"))).unwrap();
+            let world = crate::node_process::read_world(&config.common.who.world).unwrap();
+            let region = world.parse_node_name(&config.common.who.node).unwrap().region;
+            let options = crate::node_process::store::options(&config, &world, region).unwrap();
+            assert_eq!((options.contact_points.len(), options.replication_factor), (9, 3));
+            assert!(files[&format!("{host}/systemd/hearth-upkeep.service")].contains("cassandra"));
+        }
+    }
+    let report = init.run(&EXAMPLE.replace("shards = 64", "log_days = 20\nshards = 64"), false);
+    assert!(report.unwrap().contains("us-db-3, run `systemctl restart hearth-upkeep`"));
+}
+
+#[test]
+fn an_unsafe_plan_is_refused_only_for_a_new_deployment_and_unless_it_says_so() {
+    let without = |text: &str| {
+        let lines = EXAMPLE.lines().filter(|line| !line.contains(text));
+        lines.map(|line| format!("{line}\n")).collect::<String>()
+    };
+    let plain = without("tls_").replace("https://", "http://");
+    let no_backups = without("backup = ");
+    for (plan, problem) in [
+        (&plain, "without TLS"),
+        (&no_backups, "zone global has no destination"),
+        (&without("example-media-us"), "lack the media files of us-east"),
+        (&EXAMPLE.replacen(", \"worker\"", "", 1), "no node in eu-west runs the compliance"),
+    ] {
+        let init = Fixture::new();
+        for force in [false, true] {
+            let error = init.run(plan, force).unwrap_err();
+            assert!(error.contains(problem) && !error.contains("line 1:"), "{error}");
+        }
+        assert!(!init.path("").exists(), "{problem}");
+        init.run(EXAMPLE, false).unwrap();
+        assert!(init.run(plan, false).unwrap().contains(problem), "{problem}");
+    }
+    let waived = no_backups.replace("[services]", "[services]\nno_backups = true");
+    for plan in [format!("plain_http = true\n{plain}"), waived] {
+        assert!(!Fixture::new().run(&plan, false).unwrap().contains("Change the plan"));
+    }
+    for (right, wrong, problem) in [
+        ("media.bucket", "media.buckit", "did you mean \"bucket\""),
+        ("s3://example-backups", "s4://example-backups", "expected file:///DIRECTORY"),
+    ] {
+        let error = Fixture::new().run(&EXAMPLE.replace(right, wrong), false).unwrap_err();
+        assert!(error.contains(problem), "{error}");
+    }
 }
