@@ -7,9 +7,11 @@ use conversation::dedupe::DedupeEntry;
 use conversation::moving::DecisionContext;
 use conversation::sequencer::{Decision, Outcome as Decided};
 use conversation::shard::Starts;
+use mesh::WallClock;
 use topology::World;
 use wire::change::{Change, Recorded};
 use wire::command::{Actor, Answer, Command, MeshCommand, MlsCommand, Refusal, UserCommand};
+use wire::timeline::{Now, Timeline};
 use wire::{
     ConversationKind, Epoch, Era, ErrorCode, NodeRole, Position, RegionId, ShardId, UserId,
 };
@@ -45,6 +47,7 @@ pub(super) struct Decider {
     /// The wall clock in milliseconds since the Unix epoch, read once per iteration of the owner
     /// task.
     pub(super) now_ms: u64,
+    pub(super) timeline: Arc<Timeline>,
     pub(super) pending: Pending,
     pub(super) progress: Arc<Progress>,
     /// Provides the settings of the actor's tenant.
@@ -54,6 +57,10 @@ pub(super) struct Decider {
 }
 
 impl Decider {
+    pub(super) fn read_clock(&mut self, clock: &WallClock) {
+        Now { ms: self.now_ms, timeline: self.timeline } = clock.now(self.shard.zone);
+    }
+
     pub(super) fn context(&self) -> DecisionContext<'_> {
         DecisionContext {
             now_ms: self.now_ms,
@@ -62,6 +69,7 @@ impl Decider {
             starts: &self.starts,
             edit_window_ms: None,
             custom_reactions: &[],
+            timeline: &self.timeline,
             has_forks: self.progress.has_forks(),
             era: self.era,
         }
@@ -85,6 +93,7 @@ impl Decider {
         mut command: Command,
         duplicate: Option<&DedupeEntry>,
     ) {
+        entry.conversation.enter_stretch(self.timeline.stretch());
         self.mark_fork(entry);
         mutants::corrupt_command(&mut command);
         if let Command::Mesh(MeshCommand::Write(write)) = &command {

@@ -84,6 +84,7 @@ impl Dispatch {
                 starts: term.starts.clone(),
                 last_fork: term.forks.last().map(|fork| fork.epoch),
                 now_ms: options.wall_clock.unix_ms(),
+                timeline: options.wall_clock.now(shard.zone).timeline,
                 pending: Pending::new(term.epoch, term.start, last_ts_ms),
                 progress: options.progress.clone(),
                 world: options.world.clone(),
@@ -194,7 +195,7 @@ impl Dispatch {
             }
             // A service lists the paused links without an actor.
             OwnerRequest::Query { rid, query: Query::Invites, .. } => {
-                let invites = entry.conversation.list_invites(self.decider.now_ms);
+                let invites = entry.conversation.list_invites(self.decider.context());
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(invites));
             }
             OwnerRequest::Query { rid, actor, query, .. } => {

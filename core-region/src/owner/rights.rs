@@ -18,7 +18,7 @@ pub(super) fn answer(
     if let Query::Restrictions { after, limit } = query {
         Some(Ok(state.list_restrictions(after.as_ref(), *limit, now_ms)))
     } else if let Query::InvitePreview { key } = query {
-        Some(state.preview_invite(actor, key, now_ms))
+        Some(state.preview_invite(actor, key, decider.context()))
     } else if matches!(query, Query::May(_)) {
         Some(Ok(Answer::Noted))
     } else if let Query::Successors { if_owner } = query {

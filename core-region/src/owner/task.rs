@@ -143,7 +143,7 @@ impl OwnerTask {
         let mut draining = false;
         let mut idle = timings.interval(self.limits.idle_fence_every);
         let ended = loop {
-            self.dispatch.decider.now_ms = self.wall_clock.unix_ms();
+            self.dispatch.decider.read_clock(&self.wall_clock);
             let more = !draining && self.serve_waiting();
             if let Some(shed) = self.shedding.take_change() {
                 self.dispatch.receipts.are_shed = shed.contains(&Work::Receipts);
@@ -188,7 +188,7 @@ impl OwnerTask {
                     // All senders are dropped only when the intake stops, so no stream is left.
                     draining |= received == 0;
                     // An idle owner may have slept since it last read the clock.
-                    self.dispatch.decider.now_ms = self.wall_clock.unix_ms();
+                    self.dispatch.decider.read_clock(&self.wall_clock);
                     arrived.drain(..).for_each(|input| self.on_input(input));
                     Ok(())
                 }
@@ -233,7 +233,7 @@ impl OwnerTask {
             self.shedding.idle();
         }
         let Dispatch { following, decider, .. } = &mut self.dispatch;
-        decider.now_ms = self.wall_clock.unix_ms();
+        decider.read_clock(&self.wall_clock);
         following.on_tick(decider, &mut self.requests.cache);
     }
 

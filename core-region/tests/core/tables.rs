@@ -141,7 +141,8 @@ async fn a_copy_of_a_long_list_of_suspensions_receives_only_the_changes() {
     let user = |n: usize| actor("demo", &format!("user-{n}")).user;
     let suspend = async |n| {
         let (user_id, by, reason) = (user(n), user(999), "spam".to_owned());
-        list.suspend(&Suspension { user_id, reason, by, ts_ms: 1, until_ms: None }).await
+        let suspension = Suspension { user_id, reason, by, ts_ms: 1, until_ms: None };
+        list.suspend(&suspension, wire::timeline::Stretch::UNKNOWN).await
     };
     let barred = async || {
         let barred = Barred::load(&context, &tenant).await.unwrap();

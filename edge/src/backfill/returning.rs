@@ -77,7 +77,7 @@ async fn record(
                 Returned { era, first_ms: unix_ms(), devices: BTreeSet::new() }
             }
         };
-        if !dates::is_running(returned.first_ms, returned.first_ms + RETURN_MS, unix_ms())
+        if !dates::is_running(&(returned.first_ms..returned.first_ms + RETURN_MS), unix_ms())
             || !returned.devices.insert(device)
         {
             return Ok(false);

@@ -581,6 +581,7 @@ fn context(id: ConversationId, epoch: Epoch, starts: &Starts) -> DecisionContext
         starts,
         edit_window_ms: None,
         custom_reactions: &[],
+        timeline: &wire::timeline::UNREAD,
         has_forks: false,
         era: wire::Era(0),
     }

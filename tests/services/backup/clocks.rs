@@ -283,7 +283,7 @@ async fn links_and_edit_windows_from_the_future_do_not_outlive_their_period() {
     let url = root.metadata(&file).await.body["url"].take();
 
     mesh.restart_with_clock("+1h");
-    assert_eq!(admin(&mesh).get(&invites).await["invites"].as_array().unwrap().len(), 2);
+    assert_eq!(admin(&mesh).get(&invites).await["invites"].as_array().unwrap().len(), 1);
     let bob = User::with_roles(&mesh, "demo", "bob", &[]);
     let message = format!("/v1/conversations/{group}/messages/{seq}");
     let edit = json!({"client_msg_id": "late", "body": "late"});
@@ -294,6 +294,52 @@ async fn links_and_edit_windows_from_the_future_do_not_outlive_their_period() {
         media::fetch("GET", &url, &[], b"").await.status().as_u16().to_string(),
     ];
     assert_eq!(codes, ["invite_expired", "ok", "forbidden", "403"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: clocks"]
+async fn periods_keep_their_length_when_the_clock_is_corrected() {
+    const HOUR_S: u64 = 3_600;
+    let keys = format!("accounts = true\nedit_window_s = {HOUR_S}\n");
+    for wrong in ["+10h", "+365d", "-10h", "-365d"] {
+        let mut mesh = Mesh::in_world(&(load_world("one-region") + &keys));
+        User::with_roles(&mesh, "demo", "bob", &[]).group(&[]).await;
+        mesh.restart_with_clock(wrong);
+        let (root, ttl) = (admin(&mesh), json!({"ttl_s": HOUR_S}));
+        let group = root.group(&[]).await;
+        let link =
+            root.request_ok("POST", &format!("/v1/groups/{group}/invites"), ttl.clone()).await;
+        let link = format!("/v1/invites/{}", text(&link["code"]));
+        let code = root.request_ok("POST", "/v1/invitations", ttl).await["code"].take();
+        let seq = root.send(&group, "draft").await;
+        let suspension = json!({"reason": "spam", "duration_s": HOUR_S});
+        root.request_ok("PUT", "/v1/moderation/suspensions/bob", suspension).await;
+
+        // The last two are the dates that the clock showed while it was ahead.
+        for (offset, is_running) in
+            [("+0", true), ("+2h", false), ("+10h", false), ("+365d", false)]
+        {
+            mesh.restart_with_clock(offset);
+            let (root, user) = (admin(&mesh), |name| User::with_roles(&mesh, "demo", name, &[]));
+            let check = json!({"tenant": "demo", "code": code});
+            let message = format!("/v1/conversations/{group}/messages/{seq}");
+            let edit = json!({"client_msg_id": format!("edit{}", &offset[1..]), "body": offset});
+            let running = [
+                user("cem").code("GET", &link, Value::Null).await == "ok",
+                root.code("POST", "/v1/invitations/check", check).await == "ok",
+                root.code("PATCH", &message, edit).await == "ok",
+            ];
+            // A message does not record its stretch, so it never gains time.
+            let is_editable = is_running && wrong.starts_with('+');
+            assert_eq!(running, [is_running, is_running, is_editable], "{wrong} {offset}");
+            let bob = user("bob");
+            eventually("the corrected suspension", || async {
+                let code = bob.code("GET", "/v1/inbox", Value::Null).await;
+                (code == if is_running { "forbidden" } else { "ok" }).then_some(())
+            })
+            .await;
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -193,9 +193,14 @@ impl Node {
         self.mesh.membership().borrow().nodes.len().saturating_sub(1)
     }
 
-    /// Returns whether the node may still have to repeat erasures after a restore.
+    /// Returns whether the node may still have to repeat erasures after a restore, or to read the jumps
+    /// of the clock.
     pub(crate) fn is_restoring(&self) -> bool {
-        self.services.as_ref().is_some_and(|services| services.is_restoring.load(Ordering::Relaxed))
+        self.services.as_ref().is_some_and(|services| {
+            let mut zones = services.world.zones_of(self.id.region);
+            services.is_restoring.load(Ordering::Relaxed)
+                || !zones.all(|zone| self.mesh.wall_clock().has_timeline(zone.id))
+        })
     }
 
     /// Returns whether the node is a core that has given up its shards because it cannot commit.

@@ -179,6 +179,7 @@ impl Services {
         handlers.insert(ACCOUNTS, accounts::handler(context.clone()));
         handlers.insert(CHECKS, checks);
         service::server::start(&context, handlers);
+        compliance::timeline::follow(&context);
         storage::report_unusable_buckets(&self, &context);
         Ok((context, consumers))
     }

@@ -5,11 +5,14 @@
 //! including the local one, so one wrong or malicious clock cannot move it. If there are only two
 //! clocks, the earlier one wins.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tasks::clock;
 use tokio::time::Instant;
+use wire::ZoneId;
+use wire::timeline::{Now, Timeline};
 
 use crate::mutants;
 
@@ -31,11 +34,20 @@ struct State {
     last_sample: (u64, Instant),
     /// Offset added to this machine's clock, in milliseconds.
     correction: i64,
+    /// The latest reading in each zone whose timeline has been read, and when it was taken.
+    zones: BTreeMap<ZoneId, (Now, Instant)>,
+    /// The timeline of the other zones.
+    unread: Arc<Timeline>,
 }
 
 impl WallClock {
     pub(crate) fn new() -> Self {
-        let state = State { last_sample: (clock::unix_ms(), Instant::now()), correction: 0 };
+        let state = State {
+            last_sample: (clock::unix_ms(), Instant::now()),
+            correction: 0,
+            zones: BTreeMap::new(),
+            unread: Arc::default(),
+        };
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
@@ -51,6 +63,35 @@ impl WallClock {
         let has_jumped = signed_difference(wall, expected).abs() > JUMP_MS;
         let now = if has_jumped { expected } else { wall };
         now.saturating_add_signed(state.correction)
+    }
+
+    /// Returns the time with a zone's timeline. It includes a jump that has not been stored yet.
+    #[must_use]
+    pub fn now(&self, zone: ZoneId) -> Now {
+        let ms = self.unix_ms();
+        let mut state = self.state.lock();
+        let Some((last, at)) = state.zones.get_mut(&zone) else {
+            return Now { ms, timeline: state.unread.clone() };
+        };
+        let expected_ms = last.ms + u64::try_from(at.elapsed().as_millis()).unwrap_or(0);
+        if Timeline::is_jump(expected_ms, ms) {
+            let stretch = last.timeline.stretch();
+            Arc::make_mut(&mut last.timeline).observe(Some((stretch, expected_ms)), ms);
+            (last.ms, *at) = (ms, Instant::now());
+        }
+        Now { ms, timeline: last.timeline.clone() }
+    }
+
+    /// Sets a zone's timeline, which has just observed the reading `ms`.
+    pub fn set_timeline(&self, zone: ZoneId, timeline: Timeline, ms: u64) {
+        let now = Now { ms, timeline: Arc::new(timeline) };
+        self.state.lock().zones.insert(zone, (now, Instant::now()));
+    }
+
+    /// Returns whether a zone's timeline has been set.
+    #[must_use]
+    pub fn has_timeline(&self, zone: ZoneId) -> bool {
+        self.state.lock().zones.contains_key(&zone)
     }
 
     /// Samples this machine's clock and returns how far it has jumped, in milliseconds.
@@ -96,6 +137,19 @@ mod tests {
         wall.correct(26 * 3_600_000);
         let corrected = clock::unix_ms() - wall.unix_ms();
         assert!(corrected.abs_diff(26 * 3_600_000) < 1_000, "{corrected}");
+    }
+
+    #[test]
+    fn a_correction_moves_the_running_periods_at_once() {
+        let (wall, zone, mut timeline) = (WallClock::new(), ZoneId(1), Timeline::default());
+        let start_ms = wall.unix_ms();
+        timeline.observe(None, start_ms);
+        let stretch = timeline.stretch();
+        wall.set_timeline(zone, timeline, start_ms);
+        wall.correct(DAY);
+        let now = wall.now(zone);
+        let period = now.timeline.grant(start_ms..start_ms + 600_000, stretch);
+        assert!(period.start.abs_diff(now.ms) < 300_000, "{period:?} at {}", now.ms);
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! Stored dates, which a wrong clock may have written. None of them overrides the present time.
 
-/// Upper bound on the clock skew between an edge and a shard owner. Each clock is off by at most
-/// one minute.
-pub const CLOCK_SKEW_MS: u64 = 150_000;
+use std::ops::Range;
+
+pub use wire::timeline::CLOCK_SKEW_MS;
+
 /// The part of a gap between two readings of a clock that counts at once. Longer than a night's
 /// downtime, and shorter than a mistake of one day.
 pub const BELIEVED_MS: u64 = 16 * 3_600_000;
@@ -29,18 +30,12 @@ pub fn may_precede(first_ms: u64, second_ms: u64, now_ms: u64) -> bool {
     first_ms < second_ms || (second_ms > 0 && is_misdated)
 }
 
-/// Returns whether a period is running, for callers that cannot store when they [`found`] its start.
-/// One that starts further in the future than it is long does not run, so a wrong date at most doubles it.
+/// Returns whether a [corrected](wire::timeline) period is running. Its start can be in the future only
+/// until a node has read the timeline, and must then be nearer than the period is long.
 #[must_use]
-pub fn is_running(start_ms: u64, end_ms: u64, now_ms: u64) -> bool {
-    now_ms < end_ms && !is_future(start_ms, now_ms + end_ms.saturating_sub(start_ms))
-}
-
-/// Returns the time since which a date is known to be in the future, given the previous result. A period
-/// counts from that time. The date itself stays, because the present clock may be the wrong one.
-#[must_use]
-pub fn found(ts_ms: u64, found_ms: Option<u64>, now_ms: u64) -> Option<u64> {
-    is_future(ts_ms, now_ms).then(|| found_ms.map_or(now_ms, |ms| ms.min(now_ms)))
+pub fn is_running(period: &Range<u64>, now_ms: u64) -> bool {
+    now_ms < period.end
+        && !is_future(period.start, now_ms + period.end.saturating_sub(period.start))
 }
 
 #[cfg(test)]

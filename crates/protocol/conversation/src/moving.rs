@@ -54,6 +54,8 @@ pub const STARTS_MAX: usize = 128;
 pub struct DecisionContext<'a> {
     /// The owner's wall-clock time in milliseconds since the Unix epoch.
     pub now_ms: u64,
+    /// The jumps of that clock.
+    pub timeline: &'a wire::timeline::Timeline,
     /// The shard that the deciding core owns.
     pub shard: ShardId,
     pub epoch: Epoch,

@@ -50,6 +50,7 @@ use wire::change::{
     Change, Created, Event, Home, MembersChanged, Message, Recorded, Role, TableEvent, UserEvent,
 };
 use wire::command::{Actor, Refusal};
+use wire::timeline::Stretch;
 use wire::{ConversationId, Epoch, ErrorCode, Position, ShardId, TenantId, UserId};
 
 use crate::dedupe::{Dedupe, DedupeEntry, fingerprint_of_message};
@@ -105,6 +106,8 @@ pub struct Conversation {
     /// A seq, and the epoch that all messages from there on are known to have.
     newest_messages: (u64, Epoch),
     last_ts_ms: u64,
+    /// A `ver`, and the stretch of the clock that has dated all later changes.
+    newest_dates: (u64, Stretch),
     /// The inbox of a user stream. Shared with reads in progress.
     inbox: Arc<Inbox>,
     /// The profile, settings and blocks of a user stream, or the blocks of a direct conversation.
@@ -231,6 +234,7 @@ impl Conversation {
             last_epoch: Epoch(0),
             newest_messages: (0, Epoch(0)),
             last_ts_ms: 0,
+            newest_dates: (0, Stretch::UNKNOWN),
             inbox: Arc::default(),
             person: Person::default(),
             directory: PeopleIndex::default(),
@@ -282,6 +286,7 @@ impl Conversation {
             last_epoch: head.epoch,
             newest_messages: (head_seq, rows.last_message.map_or(Epoch(0), |last| last.at.epoch)),
             last_ts_ms: head.ts_ms,
+            newest_dates: (0, Stretch::UNKNOWN),
             inbox: Arc::new(inbox),
             person: match rows.closed {
                 Some(_) => Person::default(),
@@ -333,6 +338,13 @@ impl Conversation {
             }
         }
         Replayed::All
+    }
+
+    /// Records the stretch of the clock that dates the next changes, for their edit windows.
+    pub fn enter_stretch(&mut self, stretch: Stretch) {
+        if self.newest_dates.1 != stretch {
+            self.newest_dates = (self.head_ver, stretch);
+        }
     }
 
     /// Applies a decided or replayed change. Ignores a change that has already been applied.

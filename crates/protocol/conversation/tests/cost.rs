@@ -96,6 +96,7 @@ fn commit(frames: u64) {
         starts: &starts,
         edit_window_ms: None,
         custom_reactions: &[],
+        timeline: &wire::timeline::UNREAD,
         has_forks: false,
         era: wire::Era(0),
     };

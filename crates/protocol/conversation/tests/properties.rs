@@ -161,6 +161,7 @@ fn context(shard: ShardId, n: u64, starts: &Starts) -> DecisionContext<'_> {
         starts,
         edit_window_ms: None,
         custom_reactions: &[],
+        timeline: &wire::timeline::UNREAD,
         has_forks: false,
         era: wire::Era(0),
     }

@@ -17,6 +17,7 @@
 //! | [`change`] | entries of the log and the feed | cores and their consumers |
 //! | [`revocation`] | the cutoffs of revoked tokens | edges and services |
 //! | [`stream`] | frames, by direction | nodes |
+//! | [`timeline`] | the jumps of a zone's clock | cores and services |
 //! | [`trace`] | the identity of a span | clients and nodes |
 //! | [`offers`] | the services of a node | nodes |
 //! | [`version`] | the releases that may share data or a mesh | nodes and storage |
@@ -50,6 +51,7 @@ mod schema;
 pub mod service;
 pub mod signal;
 pub mod stream;
+pub mod timeline;
 pub mod trace;
 pub mod users_may;
 pub mod version;

@@ -3,6 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use wire::revocation::{Cutoffs, Grant, Logins, next_number};
+use wire::timeline::{Now, Stretch};
 use wire::{DeviceId, Subject, UserId};
 
 use crate::credentials::digest;
@@ -50,6 +51,8 @@ pub(crate) struct Account {
 pub(crate) struct ResetCode {
     pub(crate) hash: String,
     pub(crate) created_ms: u64,
+    #[serde(default)]
+    pub(crate) stretch: Stretch,
     /// `None` if the operator issued it.
     pub(crate) grantor: Option<Grantor>,
 }
@@ -122,8 +125,8 @@ impl Account {
         self.logins.iter().find(|login| login.id == id)
     }
 
-    pub(crate) fn has_device(&self, device: &DeviceId, now_ms: u64) -> bool {
-        self.logins.iter().any(|login| login.is_live(now_ms) && login.device == *device)
+    pub(crate) fn has_device(&self, device: &DeviceId, now: &Now) -> bool {
+        self.logins.iter().any(|login| login.is_live(now) && login.device == *device)
     }
 
     pub(crate) fn knows_device(&self, device: &DeviceId) -> bool {
@@ -131,16 +134,14 @@ impl Account {
             || self.recent_devices.contains(&digest(device.as_str()))
     }
 
-    pub(crate) fn add_login(&mut self, new: Login) {
-        let now_ms = new.started_ms;
-        self.logins
-            .retain(|it| !(it.has_ended && it.device == new.device && it.has_expired(now_ms)));
+    pub(crate) fn add_login(&mut self, new: Login, now: &Now) {
+        self.logins.retain(|it| !(it.has_ended && it.device == new.device && it.has_expired(now)));
         // A device that signs in repeatedly must not displace the others.
-        let rank = |it: &&Login| (it.is_live(now_ms), it.device != new.device, it.refreshed_ms);
+        let rank = |it: &&Login| (it.is_live(now), it.device != new.device, it.used_ms(now));
         let surplus =
             self.logins.iter().min_by_key(rank).filter(|_| self.logins.len() >= LOGINS_MAX);
         if let Some(id) = surplus.map(|login| login.id.clone()) {
-            self.remove_login(&id, now_ms);
+            self.remove_login(&id, now.ms);
         }
         let hash = digest(new.device.as_str());
         self.recent_devices.retain(|other| *other != hash);
@@ -207,10 +208,15 @@ mod tests {
 
     /// Returns the id of the new login.
     fn sign_in(account: &mut Account, name: &str, started_ms: u64) -> String {
-        let login =
-            Login::new(&started_ms.to_string(), device(name), RegionId(1), Issued::at(started_ms));
+        let login = Login::new(
+            &started_ms.to_string(),
+            device(name),
+            RegionId(1),
+            Issued::at(started_ms),
+            Stretch(1),
+        );
         let id = login.id.clone();
-        account.add_login(login);
+        account.add_login(login, &Now::at(started_ms));
         id
     }
 
@@ -229,7 +235,10 @@ mod tests {
         let logged_out = FollowUp::LoggedOut { ts_ms: 3, device: device("phone") };
         assert!(account.follow_ups == [logged_out]);
         let devices = ["phone", "pc", "other"].map(device);
-        assert_eq!(devices.each_ref().map(|it| account.has_device(it, 3)), [false, true, false]);
+        assert_eq!(
+            devices.each_ref().map(|it| account.has_device(it, &Now::at(3))),
+            [false, true, false]
+        );
         assert_eq!(devices.each_ref().map(|it| account.knows_device(it)), [true, true, false]);
     }
 

@@ -54,7 +54,7 @@ impl Accounts<'_> {
                     revocation = Some(self.revoke(user, scope, None, *ts_ms).await?);
                     // An outage of the push service must not prevent logins. It also checks the
                     // revocation.
-                    if !account.has_device(device, unix_ms())
+                    if !account.has_device(device, &self.now())
                         && let Err(error) = self.stop_push(user, device).await
                     {
                         tracing::warn!(tenant = %self.tenant, %error, "failed to delete a push registration");

@@ -2,6 +2,7 @@
 //! admin.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 
 use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,7 @@ use wire::client::accounts::{
     InvitationResponse, InvitationsResponse,
 };
 use wire::command::Refusal;
+use wire::timeline::{Now, Stretch};
 use wire::{ErrorCode, Subject, UserId};
 
 use crate::account::Grantor;
@@ -34,18 +36,23 @@ pub(crate) struct Invitation {
     pub(crate) reserved: BTreeSet<Subject>,
     created_ms: u64,
     expires_at_ms: u64,
+    #[serde(default)]
+    stretch: Stretch,
 }
 
 impl Invitation {
-    fn new(grantor: Option<Grantor>, max_uses: u32, ttl_s: u32) -> Self {
-        let created_ms = unix_ms();
-        let expires_at_ms = created_ms + u64::from(ttl_s) * 1_000;
-        Self { grantor, max_uses, uses: 0, reserved: BTreeSet::new(), created_ms, expires_at_ms }
+    fn new(grantor: Option<Grantor>, max_uses: u32, ttl_s: u32, now: &Now) -> Self {
+        let (created_ms, stretch) = (now.ms, now.timeline.stretch());
+        let (expires_at_ms, reserved) = (created_ms + u64::from(ttl_s) * 1_000, BTreeSet::new());
+        Self { grantor, max_uses, uses: 0, reserved, created_ms, expires_at_ms, stretch }
     }
 
-    fn is_open(&self) -> bool {
-        self.uses < self.max_uses
-            && conversation::dates::is_running(self.created_ms, self.expires_at_ms, unix_ms())
+    fn period(&self, now: &Now) -> Range<u64> {
+        now.timeline.grant(self.created_ms..self.expires_at_ms, self.stretch)
+    }
+
+    fn is_open(&self, now: &Now) -> bool {
+        self.uses < self.max_uses && conversation::dates::is_running(&self.period(now), now.ms)
     }
 }
 
@@ -75,7 +82,8 @@ impl Accounts<'_> {
         let CreateInvitation { max_uses, ttl_s } = call.json().await?;
         let max_uses = bounded("max_uses", max_uses.unwrap_or(1), INVITATION_USES_MAX)?;
         let ttl_s = bounded("ttl_s", ttl_s.unwrap_or(TTL_S_DEFAULT), INVITATION_TTL_S_MAX)?;
-        let invitation = Invitation::new(Some(self.grantor(&admin).await?), max_uses, ttl_s);
+        let invitation =
+            Invitation::new(Some(self.grantor(&admin).await?), max_uses, ttl_s, &self.now());
         let creation = call.creation()?;
         let code = creation.secret_hex();
         let invitation_id = digest(&code);
@@ -97,12 +105,13 @@ impl Accounts<'_> {
         Admin::of(&call)?;
         let query = call.parameters()?;
         let Page { mut entries, next } = self.page::<Invitation>(INVITATIONS, query).await?;
-        // One with a future date opens later, so it is listed for its revocation.
-        entries.retain(|(_, it)| it.uses < it.max_uses && unix_ms() < it.expires_at_ms);
+        let now = self.now();
+        entries.retain(|(_, it)| it.is_open(&now));
         let mut invitations = Vec::new();
         let mut checked = HashMap::new();
         for (invitation_id, invitation) in entries {
-            let Invitation { grantor, max_uses, uses, created_ms, expires_at_ms, .. } = invitation;
+            let Range { start: created_ms, end: expires_at_ms } = invitation.period(&now);
+            let Invitation { grantor, max_uses, uses, .. } = invitation;
             let Some(grantor) = grantor else { continue };
             let paused = match checked.get(&grantor) {
                 Some(&paused) => paused,
@@ -169,7 +178,7 @@ impl Accounts<'_> {
         if let Some(replaced) = replaced {
             self.end_invitation(&replaced).await?;
         }
-        let invitation = Invitation::new(None, 1, TTL_S_DEFAULT);
+        let invitation = Invitation::new(None, 1, TTL_S_DEFAULT, &self.now());
         self.audit(unix_ms(), None, "account.setup", json!({"invitation_id": id})).await?;
         self.store_invitation(&id, &invitation).await?;
         Ok(Some(self.with_link(public_url, "setup", code, invitation.expires_at_ms)))
@@ -178,7 +187,9 @@ impl Accounts<'_> {
     /// Returns an invitation if it can be used now.
     pub(crate) async fn usable_invitation(&self, id: &str) -> Result<Option<Invitation>, Refusal> {
         let invitation = self.read::<Invitation>(INVITATIONS, id).await?;
-        let Some(invitation) = invitation.filter(Invitation::is_open) else { return Ok(None) };
+        let Some(invitation) = invitation.filter(|it| it.is_open(&self.now())) else {
+            return Ok(None);
+        };
         let is_usable = if let Some(grantor) = &invitation.grantor {
             self.may_grant(grantor).await?
         } else {
@@ -227,14 +238,15 @@ mod tests {
 
     #[test]
     fn an_invitation_is_open_until_it_is_used_up_or_expires() {
-        let new = || Invitation::new(None, 2, 3_600);
+        let now = Now::at(unix_ms());
+        let new = || Invitation::new(None, 2, 3_600, &now);
         assert_eq!(
-            [1, 2, 3].map(|uses| Invitation { uses, ..new() }.is_open()),
+            [1, 2, 3].map(|uses| Invitation { uses, ..new() }.is_open(&now)),
             [true, false, false]
         );
-        assert!(!Invitation { expires_at_ms: unix_ms() - 1, ..new() }.is_open());
+        assert!(!Invitation { expires_at_ms: now.ms - 1, ..new() }.is_open(&now));
         let created_ms = unix_ms() + 86_400_000;
-        assert!(!Invitation { created_ms, expires_at_ms: created_ms + 1, ..new() }.is_open());
+        assert!(!Invitation { created_ms, expires_at_ms: created_ms + 1, ..new() }.is_open(&now));
         let invitation = new();
         assert_eq!(invitation.expires_at_ms - invitation.created_ms, 3_600_000);
     }

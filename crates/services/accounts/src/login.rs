@@ -8,11 +8,11 @@
 //! - a token of any age is recognised without a list;
 //! - a store that was restored from a backup accepts the tokens that were issued since.
 
-use conversation::dates;
 use data_encoding::HEXLOWER;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 use wire::revocation::{Cause, Cutoffs, Issued, UNNUMBERED};
+use wire::timeline::{Now, Stretch};
 use wire::{DeviceId, RegionId, Subject};
 
 use crate::credentials::digest;
@@ -35,10 +35,11 @@ pub(crate) struct Login {
     #[serde(default)]
     pub(crate) has_ended: bool,
     pub(crate) started_ms: u64,
-    /// When a refresh first [found](dates::found) the start to be in the future.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    found_ms: Option<u64>,
-    pub(crate) refreshed_ms: u64,
+    #[serde(default)]
+    started_in: Stretch,
+    refreshed_ms: u64,
+    #[serde(default)]
+    refreshed_in: Stretch,
     key: String,
     generation: u64,
 }
@@ -63,7 +64,13 @@ impl RefreshToken {
 }
 
 impl Login {
-    pub(crate) fn new(secret: &str, device: DeviceId, region: RegionId, issued: Issued) -> Self {
+    pub(crate) fn new(
+        secret: &str,
+        device: DeviceId,
+        region: RegionId,
+        issued: Issued,
+        stretch: Stretch,
+    ) -> Self {
         Self {
             id: digest(secret),
             device,
@@ -72,8 +79,9 @@ impl Login {
             user_generation: issued.generation.unwrap_or(UNNUMBERED),
             has_ended: false,
             started_ms: issued.user_ms,
-            found_ms: None,
+            started_in: stretch,
             refreshed_ms: issued.user_ms,
+            refreshed_in: stretch,
             key: service::random_hex(),
             generation: 0,
         }
@@ -103,15 +111,20 @@ impl Login {
         Issued { generation, login, ..Issued::at(self.started_ms) }
     }
 
-    pub(crate) fn is_live(&self, now_ms: u64) -> bool {
-        !self.has_ended && !self.has_expired(now_ms)
+    pub(crate) fn is_live(&self, now: &Now) -> bool {
+        !self.has_ended && !self.has_expired(now)
+    }
+
+    /// Returns the time of the last refresh by the present clock.
+    pub(crate) fn used_ms(&self, now: &Now) -> u64 {
+        now.timeline.grant(self.refreshed_ms..self.refreshed_ms, self.refreshed_in).start
     }
 
     /// Age alone does not end a login for good, because the clock may be ahead.
-    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
-        let start_ms =
-            dates::found(self.started_ms, self.found_ms, now_ms).unwrap_or(self.started_ms);
-        now_ms >= (self.refreshed_ms + IDLE_MS).min(start_ms + LIFETIME_MS)
+    pub(crate) fn has_expired(&self, now: &Now) -> bool {
+        let lifetime = self.started_ms..self.started_ms + LIFETIME_MS;
+        now.ms
+            >= (self.used_ms(now) + IDLE_MS).min(now.timeline.grant(lifetime, self.started_in).end)
     }
 
     /// Returns why the login no longer works, unless it has only expired.
@@ -127,15 +140,13 @@ impl Login {
 
     /// Replaces one of this login's tokens. Returns `false` if its successor has been used. Until then
     /// it gets the same successor again, because the response may have been lost.
-    pub(crate) fn rotate(&mut self, token: &RefreshToken, now_ms: u64) -> bool {
+    pub(crate) fn rotate(&mut self, token: &RefreshToken, now: &Now) -> bool {
         let successor = token.generation.saturating_add(1);
         if successor < self.generation {
             return false;
         }
         self.generation = successor;
-        self.found_ms = dates::found(self.started_ms, self.found_ms, now_ms);
-        // A clock that is briefly far behind must not make the login look idle.
-        self.refreshed_ms = now_ms.max(self.refreshed_ms.saturating_sub(IDLE_MS / 4));
+        (self.refreshed_ms, self.refreshed_in) = (now.ms, now.timeline.stretch());
         true
     }
 
@@ -149,7 +160,13 @@ mod tests {
     use super::*;
 
     fn login() -> Login {
-        Login::new("secret", DeviceId::new("phone").unwrap(), RegionId(1), Issued::at(0))
+        Login::new(
+            "secret",
+            DeviceId::new("phone").unwrap(),
+            RegionId(1),
+            Issued::at(0),
+            Stretch(1),
+        )
     }
 
     fn current(login: &Login) -> RefreshToken {
@@ -160,36 +177,59 @@ mod tests {
     fn a_replaced_token_works_until_its_successor_is_used() {
         let mut login = login();
         let first = current(&login);
-        assert!(login.rotate(&first, 0) && login.rotate(&first, 86_400_000));
+        assert!(login.rotate(&first, &Now::at(0)) && login.rotate(&first, &Now::at(86_400_000)));
         assert_eq!(login.generation, 1);
-        assert!(login.rotate(&current(&login), 86_400_001));
-        assert!(!login.rotate(&first, 86_400_002));
+        assert!(login.rotate(&current(&login), &Now::at(86_400_001)));
+        assert!(!login.rotate(&first, &Now::at(86_400_002)));
     }
 
     #[test]
     fn a_backup_accepts_a_later_token_but_not_a_forged_one() {
         let mut login = login();
         let (mut backup, first) = (login.clone(), current(&login));
-        assert!(login.rotate(&first, 0));
-        assert!(backup.has_issued(&current(&login)) && backup.rotate(&current(&login), 1));
-        assert!(!backup.rotate(&first, 2));
+        assert!(login.rotate(&first, &Now::at(0)));
+        assert!(
+            backup.has_issued(&current(&login)) && backup.rotate(&current(&login), &Now::at(1))
+        );
+        assert!(!backup.rotate(&first, &Now::at(2)));
         assert!(!backup.has_issued(&RefreshToken { generation: 2, ..first }));
+    }
+
+    /// Returns the reading after a jump of the clock from `last`.
+    fn jump(last: &Now, to_ms: u64) -> Now {
+        let mut timeline = (*last.timeline).clone();
+        timeline.observe(None, last.ms);
+        timeline.observe(Some((timeline.stretch(), last.ms)), to_ms);
+        Now { ms: to_ms, timeline: timeline.into() }
     }
 
     #[test]
     fn a_login_survives_a_refresh_while_the_clock_is_far_behind() {
         let now_ms = 10 * LIFETIME_MS;
         let mut login = Login { started_ms: now_ms, refreshed_ms: now_ms, ..login() };
-        assert!(!login.has_expired(0) && login.rotate(&current(&login), 0));
-        assert!(!login.has_expired(now_ms));
-        assert!(login.has_expired(LIFETIME_MS), "a start that stays in the future was wrong");
+        let behind = jump(&Now::at(now_ms), 0);
+        assert!(!login.has_expired(&behind) && login.rotate(&current(&login), &behind));
+        assert!(!login.has_expired(&jump(&behind, now_ms)));
+        assert!(login.has_expired(&Now { ms: LIFETIME_MS, ..behind }), "the start was wrong");
+    }
+
+    #[test]
+    fn a_login_from_a_clock_that_was_ahead_is_not_prolonged() {
+        let ahead_ms = IDLE_MS / 2;
+        let login = Login { started_ms: ahead_ms, refreshed_ms: ahead_ms, ..login() };
+        let corrected = jump(&Now::at(ahead_ms), 0);
+        let has_expired = |ms| login.has_expired(&Now { ms, ..corrected.clone() });
+        assert_eq!([IDLE_MS - 1, IDLE_MS].map(has_expired), [false, true]);
     }
 
     #[test]
     fn a_login_expires_when_it_is_idle_and_when_it_is_old() {
         let mut login = login();
-        assert!(!login.has_expired(IDLE_MS - 1) && login.has_expired(IDLE_MS));
-        assert!(login.rotate(&current(&login), LIFETIME_MS - 1));
-        assert!(!login.has_expired(LIFETIME_MS - 1) && login.has_expired(LIFETIME_MS));
+        assert!(!login.has_expired(&Now::at(IDLE_MS - 1)) && login.has_expired(&Now::at(IDLE_MS)));
+        assert!(login.rotate(&current(&login), &Now::at(LIFETIME_MS - 1)));
+        assert!(
+            !login.has_expired(&Now::at(LIFETIME_MS - 1))
+                && login.has_expired(&Now::at(LIFETIME_MS))
+        );
     }
 }

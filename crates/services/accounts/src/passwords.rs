@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use boxed_async::boxed_async;
+use conversation::dates;
 use serde::Deserialize;
 use serde_json::json;
 use service::decisions::{self, Decision};
@@ -10,6 +11,7 @@ use service::{Call, Reply, revocations};
 use tasks::clock::unix_ms;
 use wire::client::accounts::{AccountCode, ChangePassword, CheckInvitation, ResetPassword};
 use wire::command::Refusal;
+use wire::timeline::Now;
 use wire::{ErrorCode, Subject, UserId};
 
 use crate::account::{Account, FollowUp, ResetCode};
@@ -86,10 +88,15 @@ impl Accounts<'_> {
         self.audit(unix_ms(), by.as_ref(), "account.reset", json!({"user_id": user})).await?;
         let subject = self.subject(user);
         let code = format!("{subject}-{}", service::random_hex());
-        let created_ms = unix_ms();
+        let now = self.now();
+        let (created_ms, stretch) = (now.ms, now.timeline.stretch());
         let store = |account: &mut Account| {
-            account.reset =
-                Some(ResetCode { hash: digest(&code), created_ms, grantor: grantor.clone() });
+            account.reset = Some(ResetCode {
+                hash: digest(&code),
+                created_ms,
+                stretch,
+                grantor: grantor.clone(),
+            });
             Ok(())
         };
         self.update(user, store).await?;
@@ -103,7 +110,7 @@ impl Accounts<'_> {
         let admin = Admin::of(&call)?;
         let Account { user, reset, .. } = self.require(call.path(0)?.to_owned()).await?;
         let ResetCode { hash, .. } = reset
-            .filter(is_current)
+            .filter(|it| is_current(it, &self.now()))
             .ok_or_else(|| Refusal::new(ErrorCode::NotFound, "the account has no reset link"))?;
         let grantor = self.grantor(&admin).await?;
         let detail = json!({"user_id": user, "resumed": true});
@@ -130,7 +137,7 @@ impl Accounts<'_> {
         check_password(&password, &account.username)?;
         let hash = Hasher::acquire(self.tenant, &address).await?.hash(password).await?;
         let change = |account: &mut Account| {
-            if matching(account, &code).is_some() {
+            if matching(account, &code, &self.now()).is_some() {
                 replace_password(account, &hash, None);
             }
             if account.password.as_ref() == Some(&hash) { Ok(()) } else { Err(wrong_code()) }
@@ -169,14 +176,14 @@ impl Accounts<'_> {
         let Some(subject) = subject else { return Ok(None) };
         let Some(account) = self.find(&subject).await? else { return Ok(None) };
         self.follow_up(&account).await?;
-        let is_usable =
-            matching(&account, code).is_some() && !self.is_reset_paused(&account).await?;
+        let is_usable = matching(&account, code, &self.now()).is_some()
+            && !self.is_reset_paused(&account).await?;
         Ok(is_usable.then_some(account))
     }
 
     /// Returns whether the account has a reset code that is rejected because of its grantor.
     pub(crate) async fn is_reset_paused(&self, account: &Account) -> Result<bool, Refusal> {
-        let reset = account.reset.as_ref().filter(|it| is_current(it));
+        let reset = account.reset.as_ref().filter(|it| is_current(it, &self.now()));
         let Some(ResetCode { created_ms, grantor: Some(grantor), .. }) = reset else {
             return Ok(false);
         };
@@ -189,13 +196,13 @@ impl Accounts<'_> {
     }
 }
 
-/// A date that is far in the future does not prolong a code.
-fn is_current(reset: &ResetCode) -> bool {
-    unix_ms().abs_diff(reset.created_ms) < RESET_TTL_MS
+fn is_current(reset: &ResetCode, now: &Now) -> bool {
+    let period = reset.created_ms..reset.created_ms + RESET_TTL_MS;
+    dates::is_running(&now.timeline.grant(period, reset.stretch), now.ms)
 }
 
-fn matching<'a>(account: &'a Account, code: &str) -> Option<&'a ResetCode> {
-    account.reset.as_ref().filter(|reset| reset.hash == digest(code) && is_current(reset))
+fn matching<'a>(account: &'a Account, code: &str, now: &Now) -> Option<&'a ResetCode> {
+    account.reset.as_ref().filter(|reset| reset.hash == digest(code) && is_current(reset, now))
 }
 
 /// Ends all logins but the caller's own. A reset has none.
@@ -220,9 +227,11 @@ mod tests {
     fn a_reset_code_must_match_and_works_for_a_day() {
         let is_accepted = |(code, age_ms): (&str, u64)| {
             let mut account = Account::pending("ann".to_owned(), String::new(), 0);
-            let created_ms = unix_ms() - age_ms;
-            account.reset = Some(ResetCode { hash: digest("code"), created_ms, grantor: None });
-            matching(&account, code).is_some()
+            let now = Now::at(unix_ms());
+            let (created_ms, stretch) = (now.ms - age_ms, now.timeline.stretch());
+            account.reset =
+                Some(ResetCode { hash: digest("code"), created_ms, stretch, grantor: None });
+            matching(&account, code, &now).is_some()
         };
         let cases = [("code", RESET_TTL_MS / 2), ("other", 0), ("code", RESET_TTL_MS + 1)];
         assert_eq!(cases.map(is_accepted), [true, false, false]);

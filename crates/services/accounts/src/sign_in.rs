@@ -67,10 +67,12 @@ impl Accounts<'_> {
             }
             if account.login(&digest(&secret)).is_none() {
                 account.apply(cutoffs);
-                let (now_ms, region) = (unix_ms(), self.context.node.region);
-                let login = Some(account.take_number(now_ms));
-                let issued = Issued { generation, login, ..Issued::at(now_ms) };
-                account.add_login(Login::new(&secret, device.clone(), region, issued));
+                let (now, region) = (self.now(), self.context.node.region);
+                let login = Some(account.take_number(now.ms));
+                let issued = Issued { generation, login, ..Issued::at(now.ms) };
+                let stretch = now.timeline.stretch();
+                account
+                    .add_login(Login::new(&secret, device.clone(), region, issued, stretch), &now);
             }
             Ok(())
         };
@@ -103,27 +105,24 @@ impl Accounts<'_> {
         if account.login(&id).is_some_and(|login| login.end(standing.cutoffs.as_ref()).is_some()) {
             return self.unless_signed_out(&refresh_token, ended()).await;
         }
-        // A login with a future start has run its time, and is ended below so that it cannot return.
+        let now = self.now();
         if let Some(login) = account.login(&id)
-            && login.has_expired(unix_ms())
-            && !conversation::dates::is_future(login.started_ms, unix_ms())
+            && login.has_expired(&now)
         {
-            if !account.has_device(&login.device, unix_ms()) {
+            if !account.has_device(&login.device, &now) {
                 _ = self.stop_push(&account.user, &login.device).await;
             }
             return Err(ended());
         }
         let mut is_reused = false;
         let rotate = |account: &mut Account| {
-            let now_ms = unix_ms();
             let Some(login) = account.logins.iter_mut().find(|it| it.id == id && !it.has_ended)
             else {
                 return Ok(());
             };
-            let has_expired = login.has_expired(now_ms);
-            is_reused = !login.rotate(&token, now_ms);
-            if has_expired || is_reused {
-                account.end_login(&id, now_ms);
+            is_reused = !login.rotate(&token, &now);
+            if is_reused {
+                account.end_login(&id, now.ms);
             }
             Ok(())
         };
@@ -170,13 +169,12 @@ impl Accounts<'_> {
             revocations::find(self.context, self.tenant, &subject)
         )?;
         let mut logins = account.map(|account| account.logins).unwrap_or_default();
-        logins.retain(|login| {
-            !login.has_expired(unix_ms()) && !login.is_signed_out(cutoffs.as_ref())
-        });
-        logins.sort_by_key(|login| Reverse(login.refreshed_ms));
+        let now = self.now();
+        logins.retain(|login| !login.has_expired(&now) && !login.is_signed_out(cutoffs.as_ref()));
+        logins.sort_by_key(|login| Reverse(login.used_ms(&now)));
         let view = |login: Login| DeviceView {
             device_id: login.device.to_string(),
-            last_seen_ms: login.refreshed_ms,
+            last_seen_ms: login.used_ms(&now),
             region: self.context.world.region_name(login.region),
         };
         Ok(Reply::json(200, &logins.into_iter().map(view).collect::<Vec<_>>()))

@@ -9,6 +9,7 @@ use serde_json::Value;
 use service::{ServiceContext, Table, audit, bad_request};
 use wire::client::accounts::AccountCode;
 use wire::command::{Actor, Refusal};
+use wire::timeline::Now;
 use wire::{ErrorCode, Subject, TenantId, UserId};
 
 use crate::account::Account;
@@ -157,6 +158,10 @@ impl Accounts<'_> {
         let fragment = serde_urlencoded::to_string(fields).expect("pairs of strings always encode");
         let url = format!("{}/#{fragment}", public_url.trim_end_matches('/'));
         AccountCode { code, url, expires_at_ms }
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.context.now(self.tenant)
     }
 
     pub(crate) fn subject(&self, user: &UserId) -> Subject {

@@ -12,7 +12,7 @@ use consumer::TailedFrame;
 use conversation::scrub::ZONE_TABLE;
 use futures_util::stream::BoxStream;
 use lru::LruCache;
-use mesh::{Membership, Mesh};
+use mesh::{Membership, Mesh, WallClock};
 use net::Net;
 use parking_lot::Mutex;
 use shard_client::calls::{self, Body, Response};
@@ -25,6 +25,7 @@ use topology::{MeshId, World};
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
+use wire::timeline::Now;
 use wire::{
     ConversationId, ConversationKind, Durability, ErrorCode, NodeId, NodeRole, Position, RegionId,
     ShardId, Subject, TenantId, UserId, ZoneId,
@@ -150,6 +151,18 @@ impl ServiceContext {
         let indexes = context.world.zones.iter().map(|zone| index(zone.id)).collect();
         context.table_indexes = Arc::new(indexes);
         context
+    }
+
+    #[must_use]
+    pub fn wall_clock(&self) -> WallClock {
+        self.mesh.wall_clock()
+    }
+
+    /// Returns the time by which a tenant's periods start and end.
+    #[must_use]
+    pub fn now(&self, tenant: &TenantId) -> Now {
+        let (clock, zone) = (self.wall_clock(), self.world.zone_of(tenant));
+        zone.map_or_else(|| Now::at(clock.unix_ms()), |zone| clock.now(zone.id))
     }
 
     /// Returns the live nodes, as reported by gossip.

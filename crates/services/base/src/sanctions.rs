@@ -28,7 +28,7 @@ pub async fn impose(
     let &Suspension { ref user_id, ref reason, ts_ms, until_ms, .. } = suspension;
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspensions = Suspensions::new(context, &actor.tenant);
-    let suspend = suspensions.suspend(suspension);
+    let suspend = suspensions.suspend(suspension, context.now(&actor.tenant).timeline.stretch());
     let suspend = Box::pin(audit::perform(context, actor, "user.suspend", detail, suspend));
     staff::unless_last_admin(context, &actor.tenant, user_id, suspend).await?;
     let user = person(context, actor, user_id)?;

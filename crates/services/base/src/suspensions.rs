@@ -6,11 +6,13 @@ mod bars;
 use std::collections::HashSet;
 
 use boxed_async::boxed_async;
+use conversation::dates::BELIEVED_MS;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use shard_client::table_copy::PartUpdate;
 use wire::change::StreamPosition;
 use wire::command::Refusal;
+use wire::timeline::Stretch;
 use wire::{ConversationId, Part, Subject, TenantId, UserId};
 
 use crate::bots;
@@ -169,9 +171,8 @@ impl Suspensions {
         }
     }
 
-    pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {
-        let impose =
-            |bars: &mut Bars| (bars.suspension, bars.found_ms) = (Some(suspension.clone()), None);
+    pub async fn suspend(&self, suspension: &Suspension, stretch: Stretch) -> Result<(), Refusal> {
+        let impose = |bars: &mut Bars| bars.suspend(suspension.clone(), stretch);
         self.change(&suspension.user_id, impose).await
     }
 
@@ -243,7 +244,9 @@ impl Suspensions {
             let change = |stored: Option<Bars>| {
                 let mut bars = stored.clone().unwrap_or_else(|| Bars::none(user.clone()));
                 edit(&mut bars);
-                needed_ms = bars.until_ms();
+                // The entry must outlast the correction of a clock that is behind. A table itself
+                // spares what only a longer jump has expired.
+                needed_ms = bars.until_ms().map(|ms| ms + BELIEVED_MS);
                 Ok(if needed_ms == chosen_ms { (!bars.is_empty()).then_some(bars) } else { stored })
             };
             self.table.expiring(chosen_ms).update(&key(user), change).await?;

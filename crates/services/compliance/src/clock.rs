@@ -16,6 +16,7 @@ use store::{Mark, Store, StoreError};
 use tasks::clock::unix_ms;
 use topology::world::Zone;
 use wire::command::Refusal;
+use wire::timeline::BEHIND_MS_MAX;
 use wire::{Epoch, Position, Slot, TenantId};
 
 use crate::Shared;
@@ -27,8 +28,6 @@ const HOUR_MS: u64 = 3_600_000;
 const LAST_TIME: &str = "last-time";
 /// The precision of that mark.
 const STEP_MS: u64 = HOUR_MS;
-/// A clock that was set back is taken to be right after this time.
-const BEHIND_MS_MAX: u64 = 24 * HOUR_MS;
 const JUMPS_MAX: u64 = 64;
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -31,6 +31,7 @@ mod signing;
 mod startup;
 mod steps;
 mod takeout;
+pub mod timeline;
 mod unknown_users;
 pub mod upkeep;
 mod verify;

@@ -1,16 +1,20 @@
 //! Suspends users and lifts suspensions. The edges poll the list and enforce it.
 
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 use serde::Deserialize;
 use service::suspensions::{Bars, PartUpdate, Suspension, Suspensions, poll_reply};
 use service::{Call, Reply, ServiceContext, naming, sanctions};
-use tasks::clock::unix_ms;
 use wire::change::StreamPosition;
 use wire::command::{Actor, Refusal};
+use wire::timeline::Timeline;
 use wire::{Epoch, ErrorCode, Part, UserId};
 
 use crate::text::check_reason;
+
+/// The stored versions are random, so two that are this close differ only by jumps of the clock.
+const JUMPS_BETWEEN_POLLS_MAX: u64 = 1_024;
 
 /// Request body of `PUT /v1/moderation/suspensions/{user}`.
 #[derive(Deserialize)]
@@ -33,7 +37,7 @@ pub(crate) async fn suspend(
     check_target(moderator, &user_id)?;
     check_reason(&reason)?;
     check_exists(context, moderator, &user_id).await?;
-    let (by, ts_ms) = (moderator.user.clone(), unix_ms());
+    let (by, ts_ms) = (moderator.user.clone(), context.now(&moderator.tenant).ms);
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
     let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
     sanctions::impose(context, moderator, &suspension).await?;
@@ -93,34 +97,43 @@ struct Poll {
 pub(crate) async fn poll(context: &ServiceContext, call: Call) -> Result<Reply, Refusal> {
     let Poll { known, part, epoch, ver } = call.parameters()?;
     let suspensions = Suspensions::new(context, &call.head.tenant);
-    let version = suspensions.version().await?;
+    let (stored, timeline) =
+        (suspensions.version().await?, context.now(&call.head.tenant).timeline);
+    // A jump changes the version, and the edge then gets the entries that it has already.
+    let version = if stored == 0 { 0 } else { stored.wrapping_add(timeline.stretch().0) };
+    let has_jumped = known.is_some_and(|it| it.abs_diff(version) < JUMPS_BETWEEN_POLLS_MAX);
     if known == Some(version) {
         return Ok(Reply::empty());
     }
     // Skip the read if possible: a tenant's first request waits for this poll, and most tenants
     // have never suspended a user.
-    let update = if version == 0 {
+    let mut update = if stored == 0 {
         PartUpdate::whole(std::iter::empty(), false)
     } else {
         let position = epoch.map(Epoch).zip(ver).map(|(epoch, ver)| StreamPosition { epoch, ver });
-        suspensions.part_update(part, position).await?
+        suspensions.part_update(part, position.filter(|_| !has_jumped)).await?
     };
-    count_down(context, suspensions, &update);
+    correct(context, suspensions, &mut update, timeline);
     Ok(poll_reply(version, update))
 }
 
-/// Ends the suspensions that a wrong clock has dated, once they are served. Edges read the whole list
-/// every few minutes, so this needs no timer, and the next read repeats it after a failure.
-fn count_down(context: &ServiceContext, list: Suspensions, read: &PartUpdate<UserId, Bars>) {
-    let entries = read.entries.iter().filter_map(|(_, bars)| bars.clone());
+/// Moves the ends of the suspensions that a correction of the clock affects, in `read` and in the list.
+/// Edges read the whole list every few minutes, which repeats this after a failure.
+fn correct(
+    context: &ServiceContext,
+    list: Suspensions,
+    read: &mut PartUpdate<UserId, Bars>,
+    timeline: Arc<Timeline>,
+) {
+    let entries = read.entries.iter_mut().filter_map(|(_, bars)| bars.as_mut());
     let users: Vec<UserId> =
-        entries.filter_map(|mut bars| bars.count_down(unix_ms()).then_some(bars.user_id)).collect();
+        entries.filter_map(|bars| bars.correct(&timeline).then(|| bars.user_id.clone())).collect();
     if users.is_empty() {
         return;
     }
     context.tasks.spawn_until_stop("misdated suspensions", async move {
         for user in users {
-            _ = Box::pin(list.change(&user, |bars| _ = bars.count_down(unix_ms()))).await;
+            _ = Box::pin(list.change(&user, |bars| _ = bars.correct(&timeline))).await;
         }
     });
 }

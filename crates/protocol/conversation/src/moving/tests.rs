@@ -27,6 +27,7 @@ fn moved(durability: Durability, epoch_starts: &Starts) -> Location {
         starts: epoch_starts,
         edit_window_ms: None,
         custom_reactions: &[],
+        timeline: &wire::timeline::UNREAD,
         has_forks: false,
         era: wire::Era(0),
     };
@@ -123,6 +124,7 @@ fn carried_tenures_are_bounded_and_expire() {
             starts: epoch_starts,
             edit_window_ms: None,
             custom_reactions: &[],
+            timeline: &wire::timeline::UNREAD,
             has_forks: false,
             era: wire::Era(0),
         };
@@ -162,6 +164,7 @@ fn a_move_must_keep_zone_and_durability_and_stay_below_the_epoch_limit() {
         starts: &epoch_starts,
         edit_window_ms: None,
         custom_reactions: &[],
+        timeline: &wire::timeline::UNREAD,
         has_forks: false,
         era: wire::Era(0),
     };

@@ -160,6 +160,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         created_ver: 0,
         created_ms: 0,
         generation: 0,
+        stretch: wire::timeline::Stretch(0),
     };
     let invites = InvitesChanged { by: user("ann"), invites: vec![invite], revokes_all: false };
     let thread = Draft { thread: Some(2), ..sent.draft.clone() };

@@ -6,6 +6,7 @@
 use wire::change::{Event, MlsRequest, Reacted, Reactors, Revised};
 use wire::command::{Ack, Actor, Amendment, Command, Edit, MeshCommand, Refusal, UserCommand};
 use wire::message::{Draft, Message, Revision};
+use wire::timeline::Stretch;
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
 use super::draft::check_not_empty;
@@ -202,7 +203,10 @@ impl Conversation {
             }
             Amendment::Edit(_)
                 if context.edit_window_ms.is_some_and(|window| {
-                    !dates::is_running(sent.ts_ms, sent.ts_ms + window, ts_ms)
+                    let (ver, newest) = self.newest_dates;
+                    let stretch = if sent.ver > ver { newest } else { Stretch::UNKNOWN };
+                    let period = context.timeline.grant(sent.ts_ms..sent.ts_ms + window, stretch);
+                    !dates::is_running(&period, ts_ms)
                 }) =>
             {
                 let message = "it is too late to edit this message";

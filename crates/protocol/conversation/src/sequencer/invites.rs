@@ -9,10 +9,12 @@
 //! its creator leaves the group. A member who was removed cannot return by an older link.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use wire::change::{Authority, Event, Invite, InvitesChanged, MembersChanged, Role};
 use wire::command::{Actor, Answer, Refusal};
 use wire::limits::{INVITE_MS_MAX, INVITES, INVITES_PER_MEMBER};
+use wire::timeline::Timeline;
 use wire::{ErrorCode, InviteKey, UserId};
 
 use super::{Caller, Conversation, Decision, Outcome};
@@ -44,9 +46,9 @@ impl Invites {
 
     /// Returns an unused number, or else the number of the invalid invite with the earliest expiry
     /// time.
-    fn free_number(&self, now_ms: u64) -> Option<u16> {
+    fn free_number(&self, context: DecisionContext<'_>) -> Option<u16> {
         let unused = (0..INVITES as u16).find(|number| !self.0.contains_key(number));
-        let invalid = || self.0.values().filter(|invite| !is_valid(invite, now_ms));
+        let invalid = || self.0.values().filter(|invite| !is_valid(invite, context));
         let oldest = || invalid().min_by_key(|invite| invite.expires_at_ms).map(|it| it.number);
         unused.or_else(oldest)
     }
@@ -60,8 +62,12 @@ fn is_used_up(invite: &Invite) -> bool {
     invite.max_uses.is_some_and(|max| invite.uses >= max)
 }
 
-fn is_valid(invite: &Invite, now_ms: u64) -> bool {
-    !invite.revoked && !is_used_up(invite) && now_ms < invite.expires_at_ms
+fn period(invite: &Invite, timeline: &Timeline) -> Range<u64> {
+    timeline.grant(invite.created_ms..invite.expires_at_ms, invite.stretch)
+}
+
+fn is_valid(invite: &Invite, context: DecisionContext<'_>) -> bool {
+    !invite.revoked && !is_used_up(invite) && context.now_ms < period(invite, context.timeline).end
 }
 
 fn used(invite: &Invite) -> Invite {
@@ -101,15 +107,15 @@ impl Conversation {
             let message = "max_uses must be at least 1, and ttl_s between 1 and one year";
             return Err(Refusal::new(ErrorCode::BadRequest, message));
         }
-        let is_own = |invite: &&Invite| invite.by == actor.user && is_valid(invite, now_ms);
+        let is_own = |invite: &&Invite| invite.by == actor.user && is_valid(invite, context);
         if !is_admin && self.invites.0.values().filter(is_own).count() >= INVITES_PER_MEMBER {
             let message =
                 format!("you already have {INVITES_PER_MEMBER} active invite links to this group");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
-        let active = self.invites.0.values().filter(|invite| is_valid(invite, now_ms)).count();
+        let active = self.invites.0.values().filter(|invite| is_valid(invite, context)).count();
         let has_room = is_admin || active < INVITES - RESERVED;
-        let number = self.invites.free_number(now_ms).filter(|_| has_room).ok_or_else(|| {
+        let number = self.invites.free_number(context).filter(|_| has_room).ok_or_else(|| {
             let message = format!("this group has {active} active invite links: revoke some");
             Refusal::new(ErrorCode::QuotaExceeded, message)
         })?;
@@ -126,6 +132,7 @@ impl Conversation {
             created_ver,
             created_ms: now_ms,
             generation,
+            stretch: context.timeline.stretch(),
         };
         Ok(self.invites_changed(context, &actor.user, vec![invite]))
     }
@@ -150,7 +157,7 @@ impl Conversation {
         changed: MembersChanged,
     ) -> Decision {
         let is_affected = |invite: &&Invite| {
-            is_valid(invite, context.now_ms) && changed.removed.binary_search(&invite.by).is_ok()
+            is_valid(invite, context) && changed.removed.binary_search(&invite.by).is_ok()
         };
         let invites: Vec<Invite> =
             self.invites.0.values().filter(is_affected).map(revoked).collect();
@@ -176,8 +183,9 @@ impl Conversation {
         &self,
         actor: &Actor,
         key: &InviteKey,
-        now_ms: u64,
+        context: DecisionContext<'_>,
     ) -> Result<&Invite, Refusal> {
+        let now_ms = context.now_ms;
         self.facts_for(&actor.tenant).map_err(|_| no_invite())?;
         let invite = self.invites.find(key).filter(|invite| !invite.revoked);
         let invite =
@@ -191,7 +199,7 @@ impl Conversation {
             let message = "this invite has reached its maximum number of uses";
             return Err(Refusal::new(ErrorCode::InviteUsedUp, message));
         }
-        if !dates::is_running(invite.created_ms, invite.expires_at_ms, now_ms) {
+        if !dates::is_running(&period(invite, context.timeline), now_ms) {
             return Err(Refusal::new(ErrorCode::InviteExpired, "this invite has expired"));
         }
         Ok(invite)
@@ -213,7 +221,7 @@ impl Conversation {
         actor: &Actor,
         key: &InviteKey,
     ) -> Result<Decision, Refusal> {
-        let invite = self.usable_invite(actor, key, context.now_ms)?;
+        let invite = self.usable_invite(actor, key, context)?;
         rights::check_not_app(&actor.user)?;
         if self.members.contains_key(&actor.user) {
             return Ok(Decision::AlreadyApplied(Outcome::View { created: false }));
@@ -231,9 +239,9 @@ impl Conversation {
         &self,
         actor: &Actor,
         key: &InviteKey,
-        now_ms: u64,
+        context: DecisionContext<'_>,
     ) -> Result<Answer, Refusal> {
-        let invite = self.usable_invite(actor, key, now_ms)?;
+        let invite = self.usable_invite(actor, key, context)?;
         Ok(Answer::InvitePreview {
             name: self.name().unwrap_or_default(),
             member_count: u32::try_from(self.members.len()).unwrap_or(u32::MAX),
@@ -245,10 +253,16 @@ impl Conversation {
 
     /// Handles [`Query::Invites`](wire::command::Query::Invites).
     #[must_use]
-    pub fn list_invites(&self, now_ms: u64) -> Answer {
-        let is_open =
-            |invite: &&Invite| is_valid(invite, now_ms) && self.may_invite(&invite.by, now_ms);
-        let mut invites: Vec<Invite> = self.invites.0.values().filter(is_open).cloned().collect();
+    pub fn list_invites(&self, context: DecisionContext<'_>) -> Answer {
+        let is_open = |invite: &&Invite| {
+            is_valid(invite, context) && self.may_invite(&invite.by, context.now_ms)
+        };
+        let corrected = |invite: &Invite| Invite {
+            expires_at_ms: period(invite, context.timeline).end,
+            ..invite.clone()
+        };
+        let mut invites: Vec<Invite> =
+            self.invites.0.values().filter(is_open).map(corrected).collect();
         invites.sort_by_key(|invite| invite.created_ver);
         Answer::Invites(invites)
     }
@@ -352,7 +366,7 @@ impl Conversation {
                 Some(existing) if invite.revoked && !existing.revoked => revoked(existing),
                 Some(_) => continue,
                 None if invite.revoked || are_revoked => continue,
-                None => match known.free_number(context.now_ms) {
+                None => match known.free_number(context) {
                     // The link is older than everything after the fork, whatever its `ver` was.
                     Some(number) => Invite { number, created_ver: 0, ..invite.clone() },
                     None => continue,

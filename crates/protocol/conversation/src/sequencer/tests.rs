@@ -77,6 +77,7 @@ fn context(now_ms: u64, epoch: u64) -> DecisionContext<'static> {
         starts: &NEVER_FORKED,
         edit_window_ms: None,
         custom_reactions: &[],
+        timeline: &wire::timeline::UNREAD,
         has_forks: false,
         era: wire::Era(0),
     }

@@ -188,6 +188,7 @@ impl Amendments {
             starts,
             edit_window_ms: None,
             custom_reactions: &[],
+            timeline: &wire::timeline::UNREAD,
             has_forks: false,
             era: wire::Era(0),
         };

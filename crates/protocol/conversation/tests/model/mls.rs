@@ -156,6 +156,7 @@ impl State {
             starts,
             edit_window_ms: None,
             custom_reactions: &[],
+            timeline: &wire::timeline::UNREAD,
             has_forks: !self.stranded.is_empty(),
             era: wire::Era(0),
         }

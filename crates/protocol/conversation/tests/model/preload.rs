@@ -86,6 +86,7 @@ pub(crate) fn context<'a>(owner: &Conversation, starts: &'a Starts) -> DecisionC
         starts,
         edit_window_ms: None,
         custom_reactions: &[],
+        timeline: &wire::timeline::UNREAD,
         has_forks: false,
         era: wire::Era(0),
     }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{InviteKey, UserId};
+use crate::timeline::Stretch;
 
 /// An invite link as stored by the group's home shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,9 @@ pub struct Invite {
     /// The [generation](crate::revocation) of its creator when it was created or last resumed.
     #[serde(default)]
     pub generation: u64,
+    /// The stretch of the clock that its times are from.
+    #[serde(default)]
+    pub stretch: Stretch,
 }
 
 impl Invite {

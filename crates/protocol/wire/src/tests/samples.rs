@@ -174,6 +174,7 @@ pub(super) fn invite() -> Invite {
         created_ver: 0,
         created_ms: 0,
         generation: 0,
+        stretch: crate::timeline::Stretch(0),
     }
 }
 

@@ -1,8 +1,8 @@
 //! A user's entry in the list of suspensions.
 
-use conversation::dates;
 use serde::{Deserialize, Serialize};
 use wire::UserId;
+use wire::timeline::{Stretch, Timeline};
 
 use super::Suspension;
 use crate::decisions::Decision;
@@ -18,9 +18,11 @@ pub struct Bars {
     /// It may have ended.
     pub suspension: Option<Suspension>,
     pub deactivation: Option<Deactivation>,
-    /// When the start of a timed suspension was first [found](dates::found) to be in the future.
+    /// The stretch of the clock in which the suspension started.
+    stretch: Stretch,
+    /// Its end by that clock, if a correction has moved it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) found_ms: Option<u64>,
+    imposed_until_ms: Option<u64>,
 }
 
 /// The deactivation of a built-in account, or of the user of a deleted bot.
@@ -45,7 +47,9 @@ enum Stored {
         user_id: UserId,
         suspension: Option<Suspension>,
         deactivation: Option<Deactivation>,
-        found_ms: Option<u64>,
+        #[serde(default)]
+        stretch: Stretch,
+        imposed_until_ms: Option<u64>,
     },
 }
 
@@ -60,8 +64,8 @@ impl From<Stored> for Bars {
                 let user_id = suspension.user_id.clone();
                 Self { suspension: Some(suspension), ..Self::none(user_id) }
             }
-            Stored::Both { user_id, suspension, deactivation, found_ms } => {
-                Self { user_id, suspension, deactivation, found_ms }
+            Stored::Both { user_id, suspension, deactivation, stretch, imposed_until_ms } => {
+                Self { user_id, suspension, deactivation, stretch, imposed_until_ms }
             }
         }
     }
@@ -69,7 +73,13 @@ impl From<Stored> for Bars {
 
 impl Bars {
     pub(super) fn none(user_id: UserId) -> Self {
-        Self { user_id, suspension: None, deactivation: None, found_ms: None }
+        Self {
+            user_id,
+            suspension: None,
+            deactivation: None,
+            stretch: Stretch::default(),
+            imposed_until_ms: None,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -81,18 +91,24 @@ impl Bars {
         if self.deactivation.is_some() { None } else { self.suspension.as_ref()?.until_ms }
     }
 
-    /// Ends a timed suspension whose start has been in the future for its whole duration. Returns whether
-    /// the entry has changed.
-    pub fn count_down(&mut self, now_ms: u64) -> bool {
-        let Some(Suspension { ts_ms, until_ms: Some(until_ms), .. }) = self.suspension else {
+    pub(super) fn suspend(&mut self, suspension: Suspension, stretch: Stretch) {
+        (self.suspension, self.stretch, self.imposed_until_ms) = (Some(suspension), stretch, None);
+    }
+
+    /// Moves the end of a timed suspension by the corrections of the clock since its start. Returns
+    /// whether the entry has changed.
+    pub fn correct(&mut self, timeline: &Timeline) -> bool {
+        let Some(Suspension { ts_ms, until_ms: Some(until_ms), .. }) = &mut self.suspension else {
             return false;
         };
-        let found_ms = dates::found(ts_ms, self.found_ms, now_ms);
-        if found_ms.is_some_and(|ms| now_ms - ms >= until_ms.saturating_sub(ts_ms)) {
-            (self.suspension, self.found_ms) = (None, None);
-            return true;
+        let imposed_ms = self.imposed_until_ms.unwrap_or(*until_ms);
+        let end_ms = timeline.sanction(*ts_ms..imposed_ms, self.stretch).end;
+        let is_moved =
+            timeline.stretch() != Stretch::UNKNOWN && Timeline::is_jump(*until_ms, end_ms);
+        if is_moved {
+            (*until_ms, self.imposed_until_ms) = (end_ms, Some(imposed_ms));
         }
-        std::mem::replace(&mut self.found_ms, found_ms) != found_ms
+        is_moved
     }
 
     /// Returns who has imposed the states that are in force.
@@ -103,9 +119,12 @@ impl Bars {
 
     /// Takes over the states that this entry lacks from that of the user's placeholder.
     pub(super) fn adopt(&mut self, placeholder: Self) {
-        let user_id = self.user_id.clone();
-        let suspension = placeholder.suspension.map(|it| Suspension { user_id, ..it });
-        self.suspension = self.suspension.take().or(suspension);
+        if self.suspension.is_none() {
+            let user_id = self.user_id.clone();
+            self.suspension = placeholder.suspension.map(|it| Suspension { user_id, ..it });
+            (self.stretch, self.imposed_until_ms) =
+                (placeholder.stretch, placeholder.imposed_until_ms);
+        }
         self.deactivation = self.deactivation.take().or(placeholder.deactivation);
     }
 
@@ -124,7 +143,7 @@ impl Bars {
         if let Decision::Suspension { until_ms, deactivated: false, .. } = *decision {
             if self.suspension.as_ref().is_none_or(|it| it.ts_ms < ts_ms) {
                 let (user_id, reason) = (self.user_id.clone(), LOST_REASON.to_owned());
-                self.suspension = Some(Suspension { user_id, reason, by, ts_ms, until_ms });
+                self.suspend(Suspension { user_id, reason, by, ts_ms, until_ms }, Stretch::UNKNOWN);
             }
             return;
         }

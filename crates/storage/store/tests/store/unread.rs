@@ -115,6 +115,7 @@ impl History {
             starts: &starts,
             edit_window_ms: None,
             custom_reactions: &[],
+            timeline: &wire::timeline::UNREAD,
             has_forks: false,
             era: wire::Era(0),
         };

@@ -181,7 +181,7 @@ fn links_are_listed_in_the_order_of_their_creation() {
     let mut group = group();
     run(&mut group, "ann", invite(2, None));
     run(&mut group, "ann", invite(1, None));
-    let Answer::Invites(listed) = group.list_invites(NOW) else { panic!() };
+    let Answer::Invites(listed) = group.list_invites(context(NOW, 1)) else { panic!() };
     let listed: Vec<_> = listed.iter().map(|it| (it.key, it.created_ver)).collect();
     assert_eq!(listed, [(key(2), 2), (key(1), 3)]);
 }

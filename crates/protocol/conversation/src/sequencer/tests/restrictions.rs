@@ -108,7 +108,7 @@ fn a_link_works_only_while_its_creator_may_invite() {
         run(&mut group, "ann", change.clone());
         let refused = refusal(&group, 0, "eve", UserCommand::Join { key: [1; 16] });
         assert_eq!(refused, (!works).then_some(ErrorCode::NotFound), "{change:?}");
-        let Answer::Invites(listed) = group.list_invites(NOW) else { panic!() };
+        let Answer::Invites(listed) = group.list_invites(context(NOW, 1)) else { panic!() };
         assert_eq!(listed.len(), usize::from(works));
     }
 }

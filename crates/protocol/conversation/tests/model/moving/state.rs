@@ -203,6 +203,7 @@ impl Shard {
             starts: &self.starts,
             edit_window_ms: None,
             custom_reactions: &[],
+            timeline: &wire::timeline::UNREAD,
             has_forks: false,
             era: wire::Era(0),
         }

@@ -93,11 +93,12 @@ fn reactions(shard: &Shard) -> Vec<Reacted> {
 /// Checks that memory, rows and a replay agree, that the order and batching of projections do not
 /// matter, and that a second scrub commits nothing.
 fn assert_consistent(shard: &mut Shard, target: &ScrubTarget) {
+    let context = shard.context();
     let visible = |it: &Conversation| {
         let ann = actor("ann");
         let lists = it
             .authorize_query(&ann, &Query::Invites, 0)
-            .map(|()| (it.list_invites(0), it.list_restrictions(None, 99, 0)));
+            .map(|()| (it.list_invites(context), it.list_restrictions(None, 99, 0)));
         let outline = (!it.is_closed()).then(|| it.outline(RegionId(1)));
         (it.head_ver(), outline, it.members().clone(), it.facts().cloned(), lists)
     };

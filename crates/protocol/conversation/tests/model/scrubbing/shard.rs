@@ -207,6 +207,7 @@ impl Shard {
             starts: &STARTS,
             edit_window_ms: None,
             custom_reactions: &[],
+            timeline: &wire::timeline::UNREAD,
             has_forks: false,
             era: wire::Era(0),
         }
