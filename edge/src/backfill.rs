@@ -17,7 +17,6 @@ mod job;
 mod listing;
 pub(crate) mod own_stream;
 mod page;
-pub(crate) mod returning;
 mod runner;
 pub(crate) mod search;
 mod shared_pages;

@@ -158,14 +158,15 @@ async fn after_a_restore_erased_users_stay_erased_and_every_client_converges() {
     Application::restart(&bob, stored).until(&after).await;
     let positions = json!({&overtaken: 2, &shorter: 2, &unchanged: 1, &direct: 1});
     Box::pin(offline.assert_reset(&bob, &positions, &[&overtaken, &shorter, &direct])).await;
-    for ahead in [vec![&overtaken, &shorter, &direct], vec![&shorter]] {
-        let reset = clients::bare_sync(&drill.ann, &positions).await;
-        assert_eq!(reset, ahead.into_iter().cloned().collect());
+    // All of these sessions have the same device.
+    let all = [&overtaken, &shorter, &direct];
+    for (is_current, ahead) in
+        [(None, &all[..]), (None, &all), (Some(false), &all), (Some(true), &all[1..2])]
+    {
+        let [first, second] = clients::bare_syncs(&drill.ann, &positions, is_current).await;
+        assert_eq!(first, ahead.iter().copied().cloned().collect(), "{is_current:?}");
+        assert_eq!(second, [shorter.clone()].into(), "only one is beyond its head");
     }
-    let newcomer = User::new(&drill.mesh, "eu-west", "demo", "newcomer");
-    let own = newcomer.group(&[]).await;
-    let position = json!({&own: newcomer.send(&own, "new").await});
-    assert!(clients::bare_sync(&newcomer, &position).await.is_empty());
 
     // The restored session cannot know whether its client has received the lost message.
     let mut sensor = drill.mqtt(&bob).await;

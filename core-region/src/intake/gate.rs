@@ -298,13 +298,11 @@ fn edges_only(role: NodeRole, message: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Edges keep MQTT sessions, the devices seen since a restore and the homes of new groups in the user's
-/// own stream, and may access no other entries there.
+/// Edges keep MQTT sessions and the homes of new groups in the user's own stream, and may access no
+/// other entries there.
 fn is_edge_entry(conversation: &ConversationId, key: &str) -> bool {
     conversation.kind == ConversationKind::User
-        && (wire::mqtt::owns_key(key)
-            || key == conversation::restore::RETURNED_KEY
-            || key.starts_with(conversation::inbox::NEW_GROUP_PREFIX))
+        && (wire::mqtt::owns_key(key) || key.starts_with(conversation::inbox::NEW_GROUP_PREFIX))
 }
 
 fn reject_edges(role: NodeRole) -> Result<(), Refusal> {

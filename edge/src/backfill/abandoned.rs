@@ -1,5 +1,7 @@
 //! Reads what [`Origin::judge`] needs to check a client's position after a failover or a restore.
 
+use std::sync::atomic::Ordering;
+
 use conversation::delivery::cursor::{CLOCK_SKEW_MS, ChangeAt, ReceivedUpTo};
 use conversation::delivery::origin::{Found, Origin, Verdict};
 use wire::change::Change;
@@ -18,30 +20,35 @@ pub(crate) const ABANDONED: SyncAfter = SyncAfter::Ver(u64::MAX);
 
 impl Backfills {
     /// Returns the origin of a position with this `epoch`, or else the one that the session's ticket
-    /// implies, or else that of a [returning](super::returning) device. Returns `None` if there is nothing to check.
+    /// or the client's era implies. Returns `None` if there is nothing to check.
     pub(super) fn origin(
         &self,
         session: &Session,
         id: ConversationId,
         epoch: Option<Epoch>,
-        is_first_sync: bool,
     ) -> Option<Origin> {
         let eras = session.eras.lock();
         let if_restored = |era: Era| (era < eras.greeted.unwrap_or_default()).then_some(era);
         if let Some(known) = epoch {
-            return Some(Origin { era: if_restored(Era::of(known)), epoch, current_ms: None });
+            return Some(Origin { era: if_restored(Era::of(known)), epoch, ..Origin::default() });
         }
-        if let Some(is_returning) = &eras.is_returning {
-            // A later sync may have a position that the client has read since it connected.
-            let is_doubtful = is_first_sync && is_returning.peek() != Some(&false);
-            let era = eras.greeted.map(|era| Era(era.0 - 1));
-            return is_doubtful.then_some(Origin { era, ..Origin::default() });
+        // A later position is one that the client has read in this session.
+        if eras.checked.contains(&id) {
+            return None;
         }
-        let (era, issued_ms) = eras.resumed.filter(|_| !eras.checked.contains(&id))?;
+        let Some((era, issued_ms)) = eras.resumed else {
+            // The reader of a cursor checks its era itself.
+            if session.has_cursor.load(Ordering::Relaxed) {
+                return None;
+            }
+            let previous = eras.greeted?.0.checked_sub(1).map(Era);
+            let era = Some(if_restored(eras.stated.or(previous)?)?);
+            return Some(Origin { era, may_be_older: eras.stated.is_none(), ..Origin::default() });
+        };
         let may_fork = id.shard.durability == Durability::Region
             && self.env.world.zone(id.shard.zone).is_some_and(|zone| zone.regions.len() > 1);
         let current_ms = may_fork.then(|| issued_ms.saturating_sub(CLOCK_SKEW_MS));
-        let origin = Origin { era: if_restored(era), epoch, current_ms };
+        let origin = Origin { era: if_restored(era), epoch, current_ms, may_be_older: false };
         (origin != Origin::default()).then_some(origin)
     }
 
@@ -68,13 +75,6 @@ impl Backfills {
     ) -> Result<SyncAfter, Refusal> {
         let (SyncAfter::Seq(number) | SyncAfter::Ver(number)) = after;
         let Some(previous) = number.checked_sub(1) else { return Ok(after) };
-        let is_returning = session.eras.lock().is_returning.clone();
-        if let Some(is_returning) = is_returning
-            && origin.epoch.is_none()
-            && !is_returning.await
-        {
-            return Ok(after);
-        }
         let query = match after {
             SyncAfter::Seq(_) => Query::message_after(previous),
             SyncAfter::Ver(_) => Query::Changes { after_ver: previous, limit: 1 },

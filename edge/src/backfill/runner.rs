@@ -190,7 +190,7 @@ impl Runner {
         self.syncs.insert(number, Sync::new(re, after.len(), named));
         self.unchecked.retain(|conversation, _| self.jobs.contains_key(conversation));
         for (conversation, after) in after {
-            self.plan_check(conversation, after, epochs.get(&conversation).copied(), is_first);
+            self.plan_check(conversation, after, epochs.get(&conversation).copied());
             if let Err(refusal) =
                 self.backfills.env.check_conversation(&self.session.actor.tenant, &conversation)
             {

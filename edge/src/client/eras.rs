@@ -2,18 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::{BoxFuture, Shared};
 use wire::{ConversationId, Era};
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Eras {
     /// The era in the session's `hello`, once that is queued.
     pub(crate) greeted: Option<Era>,
     /// The era of the resumed session, and its start in Unix milliseconds.
     pub(crate) resumed: Option<(Era, u64)>,
-    /// Whether this is the device's first session since a restore. `None` if there has been no restore,
-    /// or the client's ticket or cursor has its era.
-    pub(crate) is_returning: Option<Shared<BoxFuture<'static, bool>>>,
-    /// The user's conversations in which a position from that session has been checked.
+    /// The era that the client has last named in a `sync`.
+    pub(crate) stated: Option<Era>,
+    /// The user's conversations in which a position from before this session has been checked.
     pub(crate) checked: BTreeSet<ConversationId>,
 }

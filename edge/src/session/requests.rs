@@ -221,7 +221,10 @@ fn dispatch(
             }
         }
         RequestBody::UnwatchPresence(users) => sessions.presences.unwatch(session, &users),
-        RequestBody::Sync { after, epochs, ended } => {
+        RequestBody::Sync { after, epochs, ended, era } => {
+            if era.is_some() {
+                session.eras.lock().stated = era;
+            }
             sessions.sync(session, id, after, epochs, ended);
             handled = Handled::Sync;
         }

@@ -47,11 +47,7 @@ pub(super) fn issue_ticket(sessions: &Sessions, session: &Session, era: Era) -> 
 
 /// Notes when a ticket was issued. This also applies to the `sync` that follows its rejection.
 pub(super) fn note_issue(session: &Session, ticket: &str) {
-    let mut eras = session.eras.lock();
-    eras.resumed = ResumeTicket::issue_of(ticket);
-    if eras.resumed.is_some() {
-        eras.is_returning = None;
-    }
+    session.eras.lock().resumed = ResumeTicket::issue_of(ticket);
 }
 
 /// Redeems the ticket and responds to the `resume`. Live events are held back until then.

@@ -22,7 +22,7 @@ use wire::{ConversationId, ErrorCode, ZoneId, limits};
 
 use super::Sessions;
 use super::resume;
-use crate::backfill::{ended, returning};
+use crate::backfill::ended;
 use crate::client::backfill_queue::BackfillRequest;
 use crate::client::{PrivacySettings, Session, random_id};
 use crate::delivery::dispatcher::Observer as _;
@@ -55,7 +55,6 @@ pub(super) async fn start(
 ) {
     session.outbox.settle(|settling| *settling = Settling::begin());
     let (ready, is_ready) = oneshot::channel();
-    let has_cursor = on_progress.is_some();
     let attaching = attach(sessions.clone(), session.clone(), on_progress, ready);
     sessions.env.tasks.spawn_until_stop("attach", attaching);
     let is_ready = sessions.env.stop.run_until_cancelled(is_ready);
@@ -63,11 +62,7 @@ pub(super) async fn start(
         metrics::counter!("hearth_edge_partial_session_starts_total").increment(1);
         tracing::info!(session = session.number, "sending hello before all homes have responded");
     }
-    let hello = hello(sessions, session);
-    if !has_cursor {
-        returning::begin(&sessions.route, session);
-    }
-    session.outbox.greet(hello);
+    session.outbox.greet(hello(sessions, session));
 }
 
 /// Attaches the user's own stream and every conversation listed in it. Drops `ready` when `hello`

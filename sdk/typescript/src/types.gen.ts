@@ -7462,6 +7462,8 @@ export interface components {
             epochs?: {
                 [key: string]: number;
             };
+            /** @description The `restore.era` of the positions. Without it, a ticket or `epochs`, a position that follows a restore gets `sync.reset` once in each session. */
+            era?: number;
         };
         /**
          * @description Payload of `resume`.

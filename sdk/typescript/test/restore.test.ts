@@ -51,7 +51,7 @@ test("after a restore nothing is delivered until the fork is known, also across 
   syncs.onLookup(GROUP, 5);
   expect(syncs.lookup).toMatchObject({ id: CHANNEL });
   syncs.onLookup(CHANNEL);
-  expect([...syncs.due(0)]).toMatchObject([{ payload: { after: { [GROUP]: 5 } } }]);
+  expect([...syncs.due(0)]).toMatchObject([{ payload: { after: { [GROUP]: 5 }, era: 1 } }]);
   expect(events).toEqual([
     { type: "listed" },
     { type: "rewound", conversation: GROUP, seq: 5 },

@@ -145,18 +145,30 @@ async fn resume(user: &User, ticket: &Value, after: &Value) -> (BTreeSet<String>
     }
 }
 
-/// Returns the conversations that a new session's `sync` resets, without a ticket or epochs.
-pub(super) async fn bare_sync(user: &User, after: &Value) -> BTreeSet<String> {
-    let (mut socket, mut reset) = (open(user).await, BTreeSet::new());
-    socket.next_of("hello").await;
-    socket.send(json!({"type": "sync", "payload": {"after": after}})).await.unwrap();
-    loop {
-        let frame = socket.next_where("sync.done", |_| true).await;
-        record(&mut reset, &frame);
-        if frame["type"] == "sync.done" {
-            return reset;
+/// Returns the conversations that each of a new session's two `sync`s resets, without a ticket or epochs.
+/// They name the current era, the first, or none.
+pub(super) async fn bare_syncs(
+    user: &User,
+    after: &Value,
+    is_current: Option<bool>,
+) -> [BTreeSet<String>; 2] {
+    let (mut socket, mut resets) = (open(user).await, [BTreeSet::new(), BTreeSet::new()]);
+    let current = socket.next_of("hello").await["payload"]["restore"]["era"].take();
+    let era = is_current.map(|is_current| if is_current { current } else { json!(0) });
+    for reset in &mut resets {
+        socket
+            .send(json!({"type": "sync", "payload": {"after": after, "era": era}}))
+            .await
+            .unwrap();
+        loop {
+            let frame = socket.next_where("sync.done", |_| true).await;
+            record(reset, &frame);
+            if frame["type"] == "sync.done" {
+                break;
+            }
         }
     }
+    resets
 }
 
 /// Records a `sync.reset`, and returns whether the frame is one.

@@ -3,8 +3,6 @@
 
 use wire::{Epoch, Era};
 
-/// The table entry in a user's stream that lists the devices which have connected since a restore.
-pub const RETURNED_KEY: &str = "returned";
 /// The number of terms that a shard may have had since the newest backup.
 pub const UNRECORDED_TERMS_MAX: u64 = 4_096;
 

@@ -12,14 +12,8 @@ pub(super) type Checked = (ConversationId, u64, Result<SyncAfter, Refusal>);
 
 impl Runner {
     /// Records whether a position of a `sync` needs a check.
-    pub(super) fn plan_check(
-        &mut self,
-        id: ConversationId,
-        after: SyncAfter,
-        epoch: Option<u64>,
-        is_first_sync: bool,
-    ) {
-        match self.backfills.origin(&self.session, id, epoch.map(Epoch), is_first_sync) {
+    pub(super) fn plan_check(&mut self, id: ConversationId, after: SyncAfter, epoch: Option<u64>) {
+        match self.backfills.origin(&self.session, id, epoch.map(Epoch)) {
             Some(origin) => self.unchecked.insert(id, (after, origin)),
             None => self.unchecked.remove(&id),
         };

@@ -429,7 +429,8 @@ export class Syncs {
       if (order.isEnded) ended = [...(ended ?? []), conversation];
     }
     this.#inFlight.set(id, requested);
-    return { id, payload: { after: maps.seq, after_ver: maps.ver, ended } };
+    const era = this.#era || undefined;
+    return { id, payload: { after: maps.seq, after_ver: maps.ver, ended, era } };
   }
 
   /**

@@ -10,6 +10,8 @@ use super::cursor::ChangeAt;
 pub struct Origin {
     /// Its era, if there has been a restore since.
     pub era: Option<Era>,
+    /// Whether the client has not said, so that it may be of any era up to that one.
+    pub may_be_older: bool,
     /// The epoch at the position.
     pub epoch: Option<Epoch>,
     /// A time at which it was current, if the epoch is unknown and a failover can lose changes.
@@ -43,6 +45,7 @@ impl Origin {
             Found::Hidden | Found::BeyondHead => return Verdict::Abandoned,
         };
         if self.era.is_some_and(|era| !restore.is_shared(era, change.epoch, change.ts_ms))
+            || (self.may_be_older && Era::of(change.epoch) > Era(0))
             || self.epoch.is_some_and(|epoch| epoch < change.epoch)
         {
             return Verdict::Abandoned;
@@ -70,6 +73,7 @@ mod tests {
         let in_epoch_2 = Origin { epoch: Some(Epoch(2)), ..Origin::default() };
         let at_100_ms = Origin { current_ms: Some(100), ..Origin::default() };
         let before_restore = Origin { era: Some(Era(0)), ..Origin::default() };
+        let unknown = Origin { era: Some(Era(1)), may_be_older: true, ..Origin::default() };
         let restore = Restore { era: Era(1), shared_until_ms: None };
         for (case, origin, found, verdict) in [
             ("the same epoch", in_epoch_2, change(Epoch(2), 0), Valid),
@@ -80,6 +84,8 @@ mod tests {
             ("newer than the ticket", at_100_ms, change(Epoch(3), 101), ValidUntil(100)),
             ("in the backup", before_restore, change(Epoch(2), 0), Valid),
             ("rewritten after a restore", before_restore, change(Era(1).floor(), 0), Abandoned),
+            ("in every history", unknown, change(Epoch(2), 0), Valid),
+            ("not in the first history", unknown, change(Era(1).floor(), 0), Abandoned),
             ("unverifiable after a restore", before_restore, Found::Hidden, Abandoned),
         ] {
             assert_eq!(origin.judge(found, restore), verdict, "{case}");

@@ -79,12 +79,16 @@ impl Request {
             RequestBody::UnwatchPresence(users) => {
                 session_frame(id, "presence.unwatch", PresenceWatchPayload::from_users(users))
             }
-            RequestBody::Sync { after, epochs, ended } => {
+            RequestBody::Sync { after, epochs, ended, era } => {
                 let positions = SyncPayload::from_positions(after, epochs);
-                session_frame(id, "sync", SyncPayload { ended: ended.clone(), ..positions })
+                session_frame(
+                    id,
+                    "sync",
+                    SyncPayload { ended: ended.clone(), era: *era, ..positions },
+                )
             }
             RequestBody::Resume { ticket, after, epochs } => {
-                let SyncPayload { after, after_ver, epochs, ended: _ } =
+                let SyncPayload { after, after_ver, epochs, .. } =
                     SyncPayload::from_positions(after, epochs);
                 let ticket = ticket.clone();
                 session_frame(id, "resume", ResumePayload { ticket, after, after_ver, epochs })

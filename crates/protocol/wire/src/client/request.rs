@@ -89,6 +89,8 @@ pub enum RequestBody {
         epochs: BTreeMap<ConversationId, u64>,
         /// See [`SyncPayload::ended`].
         ended: Vec<ConversationId>,
+        /// See [`SyncPayload::era`].
+        era: Option<crate::Era>,
     },
     /// `resume`: replaces an earlier session and requests everything after the given positions.
     Resume {
@@ -183,6 +185,11 @@ pub struct SyncPayload {
     /// rest of one membership, up to its `conversation.left`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ended: Vec<ConversationId>,
+    /// The `restore.era` of the positions. Without it, a ticket or `epochs`, a position that follows a
+    /// restore gets `sync.reset` once in each session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(with = "Option<u8>"))]
+    pub era: Option<crate::Era>,
 }
 
 /// Payload of `resume`.
@@ -430,11 +437,12 @@ impl RawEnvelope<'_> {
                     after: payload.positions()?,
                     epochs: payload.epochs,
                     ended: payload.ended,
+                    era: payload.era,
                 })
             }
             "resume" => {
                 let ResumePayload { ticket, after, after_ver, epochs } = self.payload()?;
-                let payload = SyncPayload { after, after_ver, epochs, ended: Vec::new() };
+                let payload = SyncPayload { after, after_ver, epochs, ..SyncPayload::default() };
                 Ok(RequestBody::Resume {
                     ticket,
                     after: payload.positions()?,

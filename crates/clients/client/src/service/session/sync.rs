@@ -101,13 +101,19 @@ impl Service {
                 state.syncs.resume = Some(id);
                 RequestBody::Resume { ticket, after, epochs: BTreeMap::new() }
             }
-            None => RequestBody::Sync {
-                ended: self.endings.among(&after),
-                after,
-                epochs: BTreeMap::new(),
-            },
+            None => self.sync_body(after, state),
         };
         Some(Request { id: Some(format!("s{id}")), body })
+    }
+
+    /// The client finds the fork of a restore itself, so its cursors are of the session's era.
+    fn sync_body(
+        &self,
+        after: BTreeMap<ConversationId, SyncAfter>,
+        state: &SessionState,
+    ) -> RequestBody {
+        let era = Some(state.restore.era).filter(|era| era.0 > 0);
+        RequestBody::Sync { ended: self.endings.among(&after), after, epochs: BTreeMap::new(), era }
     }
 
     /// Returns the sync cursors of at most `limit` conversations, and marks them as requested.
@@ -148,14 +154,7 @@ impl Service {
         }
         let id = self.allocate_id();
         state.syncs.outstanding.insert(id, after.clone());
-        Some(Request {
-            id: Some(format!("s{id}")),
-            body: RequestBody::Sync {
-                ended: self.endings.among(&after),
-                after,
-                epochs: BTreeMap::new(),
-            },
-        })
+        Some(Request { id: Some(format!("s{id}")), body: self.sync_body(after, state) })
     }
 
     /// Handles `sync.done`, which confirms that all messages up to the given heads have been sent.
