@@ -74,7 +74,7 @@ async fn slow_bodies_of_several_users_are_evicted_for_other_users_and_tenants() 
         }
     }
     // The first user takes all 24 slots, the second half of them and the third a third.
-    assert_eq!((count(&slow, 100), count(&slow, 503)), (24 + 12 + 8, 46));
+    assert_eq!([100, 429, 503].map(|status| count(&slow, status)), [24 + 12 + 8, 6 + 18, 22]);
     for token in [mesh.token("ann"), mesh.tenant_token("other", "bob")] {
         group(&edge, &token, "tea", &[]).await;
         Socket::session(&edge, &token).await;

@@ -129,6 +129,8 @@ struct Held {
     holder: Holder,
     slot: Option<(RequestPermit, Protection)>,
     body: Option<RequestPermit>,
+    /// The holder's own limit of open requests.
+    requests_max: usize,
     rejection_weight: usize,
 }
 
@@ -152,6 +154,7 @@ impl RequestPermits {
                 holder,
                 slot: None,
                 body: None,
+                requests_max: ANONYMOUS_PER_ADDRESS,
                 rejection_weight: 1,
             }),
             is_responding: AtomicBool::new(false),
@@ -186,10 +189,12 @@ impl RequestPermits {
         }
         let mut held = self.held.lock();
         (held.tenant, held.holder) = (Some(actor.tenant.clone()), Holder::User(actor.user.clone()));
+        held.requests_max = requests_max;
         check_rate()?;
         match session {
             None => self
                 .acquire_slot(&mut held, &self.pools.requests, requests_max)
+                .map_err(|bound| if self.is_flooding(&held) { Exhausted::User } else { bound })
                 .map_err(|bound| refusal(bound, "open", "open requests")),
             Some(OpensSession::OverHttp) => self
                 .acquire_slot(&mut held, &self.pools.sessions, sessions_max)
@@ -269,8 +274,16 @@ impl RequestPermits {
     /// Resolves with the error to send if the request is evicted before it has a response.
     pub(crate) async fn evicted(&self) -> Refusal {
         self.evicted.notified().await;
+        if self.is_flooding(&self.held.lock()) {
+            return refusal(Exhausted::User, "open", "open requests");
+        }
         let detail = "the request was evicted in favour of a client that holds less; retry later";
         Refusal::new(ErrorCode::Overloaded, detail)
+    }
+
+    /// Returns whether the client holds so much of a full pool that the edge is not to blame.
+    fn is_flooding(&self, held: &Held) -> bool {
+        self.pools.requests.held_by(&held.tenant, &held.holder) > held.requests_max / 4
     }
 
     /// Records that the request is forwarded to a service.
@@ -343,6 +356,26 @@ mod tests {
         let check_rate = || Err(Refusal::new(ErrorCode::RateLimited, "too many requests"));
         assert!(request.admit_user(&actor, &TenantLimits::default(), None, check_rate).is_err());
         assert_eq!(pools.requests.usage().held, 0);
+    }
+
+    #[tokio::test]
+    async fn only_the_evicted_request_of_a_flooding_user_is_rate_limited() {
+        for (per_user, code) in [(24, ErrorCode::RateLimited), (2, ErrorCode::Overloaded)] {
+            let pools = RequestPools::new(&Limits { http_connections: 64, ..Limits::default() });
+            let connection = Connections::new(1).acquire().await;
+            let admit = |n: usize| {
+                let user = UserId::new(format!("user-{}", n / per_user)).unwrap();
+                let actor = Actor { tenant: TenantId::new("t").unwrap(), user, device: None };
+                let request =
+                    RequestPermits::begin(&pools, &connection, [127, 0, 0, 1].into(), true);
+                request.admit_user(&actor, &TenantLimits::default(), None, || Ok(())).unwrap();
+                request
+            };
+            // The pool has 24 slots.
+            let requests: Vec<_> = (0..=24).map(admit).collect();
+            let evicted = requests.iter().filter_map(|it| it.evicted().now_or_never());
+            assert_eq!(evicted.map(|it| it.code).collect::<Vec<_>>(), [code]);
+        }
     }
 
     #[tokio::test]
