@@ -77,4 +77,10 @@ async fn an_erasure_is_announced_across_a_crash_and_removes_the_users_integratio
         ann.in_region(&mesh, &region).get(&format!("{}/dead-letters", dead.resource)).await;
     assert_eq!(letters["dead_letters"][0]["erasure_id"], id);
     assert!(own.attempts().await.is_empty());
+
+    dead.set_status(204).await;
+    dead.post(&ann.in_region(&mesh, &region), "resend").await;
+    let subject = text(&ann.in_region(&mesh, &region).get(&path).await["subject"]);
+    let payload = json!({"erasure_id": id, "user_id": format!("erased:{subject}")});
+    assert_eq!(dead.events(1).await[0]["payload"], payload);
 }

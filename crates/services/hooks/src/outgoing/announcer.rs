@@ -2,7 +2,8 @@
 //! erased user or conversation.
 //!
 //! A queue is posted by the dispatcher of its table's shard, in no particular order. `user.erased`
-//! contains the user's id, so a purge makes one last attempt and turns it into a dead letter.
+//! contains the user's id, so a purge makes one last attempt and turns it into a dead letter that has only
+//! their subject.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,6 +38,9 @@ const PAUSE_PER_NOTICE: Duration = Duration::from_micros(200);
 /// The age up to which a digest is held back or can be resent.
 /// Older ones would crowd out new ones.
 const DIGEST_AGE_MS_MAX: u64 = 3 * 24 * 3_600_000;
+
+/// The number of undelivered `user.erased` that a purge keeps, which is a quarter of their queue.
+const PURGED_MAX: usize = 4_096;
 
 /// The body of the operation `offline_digest`.
 #[derive(Deserialize)]
@@ -193,6 +197,14 @@ impl Outgoing {
                 let posts = join_all(batch.iter().map(|it| self.post_notice(&tenant, it, None)));
                 posts.await.into_iter().try_for_each(|posted| posted.map(drop))?;
             }
+            if notices.len() > PURGED_MAX {
+                let mut kept = Queue::Erasures.list(&self.context, &tenant).await?;
+                kept.retain(|it| it.stage == Stage::Dead);
+                kept.sort_by_key(|it| it.ts_ms);
+                for oldest in kept.iter().rev().skip(PURGED_MAX) {
+                    oldest.dequeue(&self.context, &tenant).await?;
+                }
+            }
         }
         Ok(())
     }
@@ -251,7 +263,7 @@ impl Outgoing {
     }
 
     /// Attempts a notice once, and returns the delay before the next attempt if one is needed.
-    /// Without a `pause`, the notice leaves the queue in any case.
+    /// Without a `pause`, the user's id leaves the queue in any case.
     async fn post_notice(
         &self,
         tenant: &TenantId,
@@ -260,9 +272,12 @@ impl Outgoing {
     ) -> Result<Option<Duration>, Refusal> {
         let active = self.subscriptions.active(tenant, unix_ms()).await?.unwrap_or_default();
         let found = active.tenant_wide_with_expired().find(|it| it.id == notice.subscription);
-        let Some(subscription) = found.filter(|_| notice.stage != Stage::Dead) else {
+        let Some(subscription) = found else {
             return notice.dequeue(&self.context, tenant).await.map(|()| None);
         };
+        if notice.stage == Stage::Dead {
+            return notice.pseudonymize(&self.context, tenant).await.map(|()| None);
+        }
         let is_purge = pause.is_none();
         let abandon =
             |cause| Box::pin(self.abandon_notice(tenant, subscription, notice, cause, is_purge));
@@ -299,7 +314,7 @@ impl Outgoing {
         notice.dequeue(&self.context, tenant).await.map(|()| None)
     }
 
-    /// Makes a dead letter of a notice. Except in a purge, the notice stays queued for a resend.
+    /// Makes a dead letter of a notice. The notice stays queued for a resend.
     async fn abandon_notice(
         &self,
         tenant: &TenantId,
@@ -326,7 +341,7 @@ impl Outgoing {
             added => added?,
         }
         if is_purge {
-            notice.dequeue(&self.context, tenant).await
+            notice.pseudonymize(&self.context, tenant).await
         } else {
             notice.set_stage(&self.context, tenant, Stage::Dead).await
         }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use service::ServiceContext;
+use service::suspensions::Suspension;
 use wire::client::Envelope;
 use wire::command::Refusal;
 use wire::{TenantId, UserId};
@@ -14,6 +15,7 @@ use crate::names;
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Notice {
     pub(super) subscription: String,
+    /// After a purge, it is the [placeholder](Suspension::placeholder) with the user's subject.
     pub(super) user_id: UserId,
     /// When the notice was queued or resent.
     pub(super) ts_ms: u64,
@@ -118,7 +120,24 @@ impl Notice {
         stage: Stage,
     ) -> Result<(), Refusal> {
         let ts_ms = if stage.is_waiting() { tasks::clock::unix_ms() } else { self.ts_ms };
-        let changed = Self { stage, ts_ms, failed_ms: None, ..self.clone() };
+        let changed = Self { stage, ts_ms, ..self.clone() };
+        changed
+            .update(context, tenant, |notice, stored| {
+                if let Some(own) = stored.iter_mut().find(|it| it.id() == notice.id()) {
+                    (own.stage, own.ts_ms, own.failed_ms) = (notice.stage, notice.ts_ms, None);
+                }
+            })
+            .await
+    }
+
+    /// Makes the notice a dead letter without the user's id, unless it has left the queue.
+    pub(super) async fn pseudonymize(
+        &self,
+        context: &ServiceContext,
+        tenant: &TenantId,
+    ) -> Result<(), Refusal> {
+        let user_id = Suspension::placeholder(&Suspension::subject_of(tenant, &self.user_id));
+        let changed = Self { user_id, stage: Stage::Dead, failed_ms: None, ..self.clone() };
         changed
             .update(context, tenant, |notice, stored| {
                 if let Some(own) = stored.iter_mut().find(|it| it.id() == notice.id()) {

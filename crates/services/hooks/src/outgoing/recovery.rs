@@ -59,7 +59,7 @@ impl Outgoing {
         self.set_stages(&tenant, &notices, Stage::Waiting).await?;
         let queued: HashSet<String> = notices.iter().map(Notice::id).collect();
         for mut bucket in buckets {
-            // After a purge, the entry is the only record of an undelivered `user.erased`.
+            // The entry is the only record of a `user.erased` that has left the queue.
             bucket.retain(|it| {
                 it.erasure_id.is_none()
                     || it.event_id.as_ref().is_some_and(|id| queued.contains(id))
