@@ -359,19 +359,36 @@ groups:
 
       - record: hearth:last_backup:timestamp_seconds
         expr: max by (zone) (hearth_backup_last_success_timestamp_seconds)
-      # This suits a daily backup. A new zone has the same 26 hours for its first one.
+      # The time advances every minute while a backup runs. A new zone has 26 hours for its first one.
       - alert: HearthBackupTooOld
         expr: |
-          time() - (hearth:last_backup:timestamp_seconds > 0) > 26 * 3600
+          time() - (hearth:last_backup:timestamp_seconds > 0) > 10 * 60
           or (
             hearth:last_backup:timestamp_seconds == 0
             and last_over_time(hearth:last_backup:timestamp_seconds[1d] offset 26h)
           )
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Zone {{ $labels.zone }} has no current backup
+          runbook_url: docs/runbooks/backup-too-old.md
+
+      - alert: HearthBackupDrillFailing
+        expr: max by (zone) (hearth_backup_drill_failing) == 1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Zone {{ $labels.zone }} has had no backup for 26 hours
-          runbook_url: docs/runbooks/backup-too-old.md
+          summary: The backup of zone {{ $labels.zone }} has failed or missed its drill
+          runbook_url: docs/runbooks/backup-drill-failing.md
+
+      # Repairs run every three days, and tombstones are kept for at least ten.
+      - alert: HearthRepairOverdue
+        expr: time() - max by (zone) (hearth_repair_last_success_timestamp_seconds > 0) > 7 * 24 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The database of zone {{ $labels.zone }} has not been repaired for seven days
+          runbook_url: docs/runbooks/repair-overdue.md
 
       # 18 hours for each of the zone's purge_days, which leaves a quarter of them to act.
       - alert: HearthPurgeOverdue

@@ -170,3 +170,12 @@ async fn losing_store_datacenters_fires_the_store_and_send_alerts() {
     drop(load);
     monitor.until("absent(ALERTS{window=''})").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: alerts"]
+async fn a_database_without_upkeep_opens_a_ticket() {
+    let Some(deployment) = Deployment::healthy().await else { return };
+    // Seven days last 20 seconds.
+    let Some(monitor) = monitor(&deployment, 7 * 24 * 3_600 / 20).await else { return };
+    monitor.until_firing(&["HearthRepairOverdue global ticket"]).await;
+}

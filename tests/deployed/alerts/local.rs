@@ -131,14 +131,32 @@ async fn slow_store_replication_burns_the_delivery_budget() {
 async fn a_missing_backup_and_an_old_backup_open_a_ticket() {
     let mesh = Mesh::in_world(&small_world());
     // 26 hours last 8 seconds.
-    let Some(monitor) = monitor(&mesh, 26 * 3_600 / 8).await else { return };
+    let Some(first) = monitor(&mesh, 26 * 3_600 / 8).await else { return };
     let alert = ["HearthBackupTooOld global ticket"];
-    monitor.until_firing(&alert).await;
+    first.until_firing(&alert).await;
+    drop(first);
     let backups = tempfile::tempdir().unwrap();
     let url = format!("file://{}", backups.path().display());
-    mesh.run_ok(&["backup", "create", "--zone", "global", "--to", &url]);
-    monitor.until_resolved(&alert).await;
+    let create = ["backup", "create", "--zone", "global", "--to", &url];
+    mesh.run_ok(&create);
+    // Ten minutes last 20 seconds.
+    let Some(monitor) = monitor(&mesh, 30).await else { return };
     monitor.until_firing(&alert).await;
+    mesh.run_ok(&create);
+    monitor.until_resolved(&alert).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: alerts"]
+async fn a_failed_drill_opens_a_ticket() {
+    let backups = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", backups.path().display());
+    let mut mesh = Mesh::in_world_with(&small_world(), &["--backup-to", &url]);
+    // The drill needs a folder of this name, and first runs after six hours.
+    fs::write(mesh.dir().join("eu-west/services/drill-1"), "").unwrap();
+    mesh.restart_with_clock("+7h");
+    let Some(monitor) = monitor(&mesh, FAST).await else { return };
+    monitor.until_firing(&["HearthBackupDrillFailing global ticket"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
