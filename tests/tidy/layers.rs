@@ -144,6 +144,7 @@ const ALLOWED_DEPS: &[(&str, &[&str])] = &[
             "cold-history",
             "compliance",
             "conversation",
+            "encryption",
             "kms",
             "media",
             "objects",

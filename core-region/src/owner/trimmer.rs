@@ -132,7 +132,9 @@ impl Trimmer {
             let cursor = store.mark(*shard, &Mark::Consumer(SmolStr::new_static(name))).await?;
             Ok::<_, StoreError>(starts.bound(cursor.unwrap_or_default()))
         });
-        let consumers = try_join_all(cursors).await?;
+        let mut consumers = try_join_all(cursors).await?;
+        let unshipped = store::shipping::held_from(&**store, *shard, self.wall_clock.unix_ms());
+        consumers.extend(unshipped.await?.map(|cursor| starts.bound(cursor)));
         let lease = store.lease(*shard).await?;
         let may_trim = store::votes::may_trim(&**store, *shard, &lease, projected).await?;
         let readers =

@@ -8,7 +8,6 @@ mod object_lock;
 mod operator;
 mod outages;
 mod restores;
-mod snapshots;
 mod takeouts;
 mod unknown_users;
 mod whole_tenant;

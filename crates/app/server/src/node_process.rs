@@ -6,6 +6,7 @@
 //! | `context` | the files that it refers to: the world, the addresses and the certificate |
 //! | `store` | connects to, validates and monitors the store cluster |
 //! | `store_credentials` | the password and TLS files for the store |
+//! | `backups` | the running backups, and the zones as their source |
 //! | `outages` | detects lost regions, datacenters and store redundancy |
 //! | `peers` | periodically resolves the addresses of other nodes |
 //! | `lifecycle` | the node's state: starting, serving, draining or shutting down |
@@ -26,6 +27,7 @@
 //! `crate::assembly` builds the node itself, as it does for `hearth up`. The admin listener
 //! starts first, so that a node can report that it is waiting for its store.
 
+pub(crate) mod backups;
 pub(crate) mod config;
 mod console;
 pub(crate) mod context;
@@ -66,6 +68,7 @@ use tasks::{Signal, Signals, Tasks};
 use tokio::sync::watch;
 use topology::Addresses;
 
+use self::backups::{Backups, Deployment};
 use self::config::{CoreConfig, EdgeConfig, Role};
 pub use self::config::{core_example, edge_example, services_example, worker_example};
 use self::context::NodeContext;
@@ -200,6 +203,7 @@ struct Shared {
     store: OnceLock<Scylla>,
     /// The service configuration that a core or worker started with.
     services: OnceLock<Services>,
+    backups: Mutex<Backups>,
     file_copies: region_change::FileCopies,
     health: Arc<Health>,
     outages: Arc<Outages>,
@@ -241,17 +245,22 @@ async fn run_process(role: Role) -> anyhow::Result<()> {
             }
         }
     }
-    tokio::select! {
-        () = process.shutdown() => {}
+    let shutdown = async {
+        process.shutdown().await;
+        let backups = std::mem::take(&mut *process.shared.backups.lock());
+        backups.stop().await
+    };
+    let shipped = tokio::select! {
+        shipped = Box::pin(shutdown) => shipped,
         () = stop_signal(&mut signals) => bail!("received a second shutdown signal: exiting immediately without completing the handover"),
-    }
+    };
     if let Some(store) = process.shared.store.get() {
         store.close();
     }
     traces.stop().await;
     admin.stop(STOP_TIMEOUT).await;
     tracing::info!("shutdown complete");
-    Ok(())
+    shipped
 }
 
 /// Waits until most cores use another store than this node, and returns the reason to exit.
@@ -305,6 +314,7 @@ impl Process {
             is_resolving: AtomicBool::new(false),
             store: OnceLock::new(),
             services: OnceLock::new(),
+            backups: Mutex::default(),
             file_copies: region_change::FileCopies::default(),
             health: Arc::default(),
             outages: Arc::default(),
@@ -432,6 +442,10 @@ impl Process {
             world: Arc::clone(&context.world),
             region: context.node.region,
         });
+        let world = Arc::clone(&context.world);
+        let deployment =
+            Deployment::new(config.clone(), services.clone(), world, connection.clone())?;
+        *shared.backups.lock() = deployment.start_backups(&store)?;
         if shared.store.set(connection).is_err() || shared.services.set(services.clone()).is_err() {
             bail!("the node was started twice");
         }

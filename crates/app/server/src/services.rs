@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use hooks::checks::Checks;
@@ -32,6 +32,8 @@ config::section! {
         /// Directory for the search index, signing keys, and files that have no bucket. Defaults to
         /// `services`. Paths are relative to this file. `hearth up` uses `DATA/REGION/services`.
         dir: Option<PathBuf> = optional(r#""services""#),
+        /// Declares that the zones without a `[[backup]]` need none, so that `hearth doctor` passes.
+        no_backups: bool = default("false"),
         egress: service::egress::Config = nested(),
         push: Option<push::Config> = nested(),
         search: Option<search::Config> = nested(),
@@ -39,11 +41,53 @@ config::section! {
         hooks: Option<hooks::Config> = nested(),
         moderation: Option<moderation::Config> = nested(),
         compliance: Option<compliance::Config> = nested(),
+        backup: Vec<BackupConfig> = nested(),
     }
     internal {
         config_dir: PathBuf = PathBuf::new(),
         /// Base directory for the paths in the world file.
         world_dir: PathBuf = PathBuf::new(),
+    }
+}
+
+config::section! {
+    /// The destination of a zone's running backup in a deployment. One of the cores and workers with
+    /// this entry writes to it at a time, so give each the buckets of all regions. `hearth up` uses
+    /// `--backup-to` instead.
+    #[derive(Clone, Debug)]
+    pub(crate) struct BackupConfig {
+        /// Name of the zone.
+        zone: String = required(r#""global""#),
+        /// `s3://`, `gs://` or `az://` with BUCKET/PREFIX, or a folder that these nodes share.
+        /// Credentials come from the environment.
+        to: String = required(r#""s3://hearth-backups/hearth""#),
+    }
+}
+
+impl Services {
+    /// Returns the destination of a zone's running backup.
+    ///
+    /// # Errors
+    /// Fails if any entry is invalid.
+    pub(crate) fn backup_location(
+        &self,
+        world: &World,
+        zone: &Zone,
+    ) -> anyhow::Result<Option<backup::Location>> {
+        let mut found = None;
+        for BackupConfig { zone: name, to } in &self.backup {
+            ensure!(world.zone_by_name(name).is_some(), "[[backup]]: no zone {name:?}");
+            let folder = (!to.contains("://")).then(|| self.config_dir.join(to));
+            let text = folder.map_or_else(|| to.clone(), |it| it.display().to_string());
+            let location: backup::Location = text.parse().context("[[backup]] to")?;
+            if *name == zone.name {
+                ensure!(
+                    found.replace(location).is_none(),
+                    "[[backup]]: zone {name} has two entries"
+                );
+            }
+        }
+        Ok(found)
     }
 }
 

@@ -4,25 +4,25 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use compliance::backup_owner::Identity;
 use compliance::clock::Clock;
 use store::{Store, StoreError};
 use tasks::clock;
+use topology::world::Zone;
 use wire::{Position, ShardId};
 
 use crate::cut::{self, LogChanged, ShardCut};
 use crate::files::Copier;
 use crate::inventory::Inventory;
-use crate::logs::{self, Start};
+use crate::logs::{self, Reached, Start};
 use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
 use crate::options::CreateOptions;
-use crate::progress::{self, Progress};
-use crate::repository::{LATEST, PROGRESS, Repository, is_outage};
+use crate::progress::Progress;
+use crate::repository::{LATEST, PROGRESS, Repository, concise, is_outage};
 use crate::segment::{Check, Writer};
-use crate::snapshot::DatabaseSnapshot;
-use crate::zone::ZoneAccess;
-use crate::{decisions, fork, owner, rollback, status};
+use crate::zone::{ZoneAccess, unreplicated_warning};
+use crate::{decisions, fork, log, owner, prune, rollback, status};
 
 const ATTEMPTS_MAX: u32 = 5;
 /// A chain is extended for at most this long, which bounds the log that a restore replays.
@@ -51,24 +51,9 @@ pub async fn create(
     options: &CreateOptions,
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
-    status::ensure_restored(&*zone.raw, &zone.zone).await?;
-    let mut parent = Box::pin(find_routine_parent(zone, repository, options)).await?;
-    let identity = if let Some(newest) = &parent {
-        Box::pin(ensure_not_behind(zone, newest, options)).await?;
-        newest.manifest().writer
-    } else {
-        let identity = Box::pin(owner::claim(zone, repository, options)).await?;
-        // A damaged backup must not prevent its replacement.
-        if let Ok(Some(newest)) = Box::pin(Backup::newest_unverified(repository, identity)).await {
-            Box::pin(ensure_not_behind(zone, &newest, options)).await?;
-        }
-        identity
-    };
-    Box::pin(fork::on_backup(zone, repository, identity, options.copy)).await?;
-    Box::pin(decisions::on_backup(zone, repository, options.is_routine)).await?;
-    if parent.is_none() {
-        parent = Box::pin(find_parent(zone, repository, options)).await?;
-    }
+    let identity = Box::pin(take_destination(zone, repository, options)).await?;
+    Box::pin(decisions::on_backup(zone, repository, false)).await?;
+    let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let left_behind = match parent {
         Some(_) => None,
         None => Box::pin(owner::left_behind(zone, repository, identity)).await?,
@@ -85,9 +70,7 @@ pub async fn create(
         let is_discarded =
             Box::pin(discard(repository, &options.id, &error)).await.unwrap_or(false);
         let has_changed = error.is::<LogChanged>() || error.is::<ColdHistoryChanged>();
-        // The name of a database snapshot cannot be used twice.
-        let is_last = attempts == ATTEMPTS_MAX || options.snapshot_command.is_some();
-        if !is_discarded || !has_changed || is_last {
+        if !is_discarded || !has_changed || attempts == ATTEMPTS_MAX {
             return Err(error);
         }
         pauses_purges |= error.is::<ColdHistoryChanged>();
@@ -99,6 +82,91 @@ pub async fn create(
     let mut summary = backup.manifest().summary();
     summary.warnings.extend(left_behind);
     Ok(summary)
+}
+
+/// Like [`create`], and deletes the expired backups.
+///
+/// # Errors
+/// See [`create`]. A failure to prune is part of the summary.
+pub async fn create_and_prune(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    options: &CreateOptions,
+    settings: &Settings,
+) -> anyhow::Result<Summary> {
+    let earlier = Box::pin(make_room(zone, repository)).await;
+    let mut summary =
+        Box::pin(create(zone, repository, options, settings)).await.map_err(concise)?;
+    match Box::pin(prune_own(zone, repository)).await {
+        Ok(warning) => summary.warnings.extend(warning.or(earlier)),
+        Err(error) => {
+            let error = concise(error).to_string();
+            summary.warnings.push(format!("expired backups were not deleted: {error}"));
+            summary.prune_error = Some(error);
+        }
+    }
+    Ok(summary)
+}
+
+/// Prunes before a write, which a full destination needs. It reads no manifest unless one has
+/// expired, and leaves the report of a failure to the pruning after the write.
+pub(crate) async fn make_room(zone: &ZoneAccess, repository: &Repository) -> Option<String> {
+    let clock = Clock::read(&*zone.raw, &zone.zone).await.ok()?;
+    if !prune::has_expired(repository, zone.zone.backups_kept, &clock).await.ok()? {
+        return None;
+    }
+    Box::pin(prune_own(zone, repository)).await.ok()?
+}
+
+/// Deletes the expired backups of a repository that the zone owns, and returns any warning.
+pub(crate) async fn prune_own(
+    zone: &ZoneAccess,
+    repository: &Repository,
+) -> anyhow::Result<Option<String>> {
+    ensure!(owner::is_owner(zone, repository).await?, "another mesh owns the destination");
+    let clock = Clock::read(&*zone.raw, &zone.zone).await?;
+    Ok(Box::pin(prune::prune(repository, zone.zone.backups_kept, &clock)).await?.warning)
+}
+
+/// Makes the zone the owner of a repository, if it has everything that was written there.
+pub(crate) async fn take_destination(
+    zone: &ZoneAccess,
+    repository: &Repository,
+    options: &CreateOptions,
+) -> anyhow::Result<Identity> {
+    status::ensure_restored(&*zone.raw, &zone.zone).await?;
+    let mut identity = Box::pin(owner::claim(zone, repository, options)).await?;
+    // A damaged backup must not prevent its replacement.
+    let newest = Box::pin(Backup::newest_unverified(repository, identity)).await.ok().flatten();
+    if let Some(newest) = &newest {
+        Box::pin(ensure_not_behind(zone, newest, options)).await?;
+    }
+    let destination = repository.describe("");
+    ensure!(
+        !Box::pin(log::lacks_shipped(zone, repository, identity)).await?,
+        "this mesh is an older copy: it lacks changes that {destination} has. Restore from there, \
+         or back this mesh up to a new destination"
+    );
+    let directory = newest.as_ref().and_then(|newest| newest.manifest().directory.as_ref());
+    if let Some((key, original)) = directory.and_then(|it| options.copies.get_key_value(it)) {
+        ensure!(
+            !options.running_copies.contains(key),
+            "{destination} belongs to the copy of this mesh in {}, which is running. If this mesh \
+             replaces that one, stop it. Otherwise use a new destination",
+            original.display()
+        );
+        // This copy has all the data of the original, which is superseded if it runs again.
+        owner::start_successor(zone, identity.lineage, identity.era).await?;
+        identity = Box::pin(owner::claim(zone, repository, options)).await?;
+    }
+    Box::pin(fork::on_backup(zone, repository, identity, options.copy)).await?;
+    Ok(identity)
+}
+
+/// Returns whether a chain that started at this time may still be extended.
+pub(crate) fn is_chain_current(zone: &Zone, clock: &Clock, base_ms: u64) -> bool {
+    // A chain that started by a wrong clock would expire at the wrong time.
+    clock.age(base_ms) < CHAIN_AGE_MAX.min(zone.backups_kept / 2) && !clock.is_future(base_ms)
 }
 
 /// Refuses an older copy of the repository's owner. Its backup would become the newest one, and a
@@ -125,13 +193,6 @@ async fn ensure_not_behind(
         "this mesh is an older copy: it lacks changes that backup {id} in {destination} has. \
          Restore that backup, or back this mesh up to a new destination"
     );
-    if let Some(original) = manifest.directory.as_ref().and_then(|it| options.copies.get(it)) {
-        bail!(
-            "{destination} belongs to the copy of this mesh in {}. If this mesh replaces that one, \
-             delete or rename that directory. Otherwise use a new destination",
-            original.display()
-        );
-    }
     Ok(())
 }
 
@@ -157,22 +218,6 @@ pub(crate) async fn discard(
     Ok(true)
 }
 
-/// Returns the parent of a routine backup, unless the ownership needs a full check.
-async fn find_routine_parent(
-    zone: &ZoneAccess,
-    repository: &Repository,
-    options: &CreateOptions,
-) -> anyhow::Result<Option<Backup>> {
-    if !options.is_routine {
-        return Ok(None);
-    }
-    let Some(parent) = Box::pin(find_parent(zone, repository, options)).await? else {
-        return Ok(None);
-    };
-    let is_owner = Box::pin(owner::is_unchanged_since(zone, repository, parent.manifest())).await?;
-    Ok(is_owner.then_some(parent))
-}
-
 async fn find_parent(
     zone: &ZoneAccess,
     repository: &Repository,
@@ -180,10 +225,8 @@ async fn find_parent(
 ) -> anyhow::Result<Option<Backup>> {
     let Some(check) = options.extend else { return Ok(None) };
     let Ok(newest) = Backup::open(repository, None, check).await else { return Ok(None) };
-    let (clock, base_ms) = (Clock::read(&*zone.raw, &zone.zone).await?, newest.manifest().base_ms);
-    let is_usable = clock.age(base_ms) < CHAIN_AGE_MAX.min(zone.zone.backups_kept / 2)
-        // A chain that started by a wrong clock would expire at the wrong time.
-        && !clock.is_future(base_ms)
+    let clock = Clock::read(&*zone.raw, &zone.zone).await?;
+    let is_usable = is_chain_current(&zone.zone, &clock, newest.manifest().base_ms)
         && newest.chain.len() < CHAIN_LENGTH_MAX
         && !newest.needs_database_snapshot()
         && newest.manifest().cold_revision == zone.cold_revision().await?
@@ -241,21 +284,14 @@ impl Attempt<'_> {
         // Most files are copied first, so that the pass after the cut follows it closely.
         let mut files = Copier::new(repository, id, parent).await?;
         let mut check = Check::Sizes;
-        let (mut starts, saved) = match (parent, &options.snapshot_command) {
-            (Some(parent), _) => {
+        let (mut starts, saved) = match parent {
+            Some(parent) => {
                 files.sync(zone, &*unlocked, u64::MAX, None).await?;
                 let shards = parent.state().await?.shards.into_iter();
                 let starts = shards.map(|state| (state.shard, Start::Parent(Box::new(state))));
                 (starts.collect::<HashMap<_, _>>(), parent.settings().await?)
             }
-            (None, Some(command)) => {
-                manifest.base_ms = clock::unix_ms();
-                let marks = progress::projected_marks(zone).await?;
-                let snapshot = DatabaseSnapshot::take(zone, &*unlocked, command, id);
-                manifest.database_snapshot = Some(Box::pin(snapshot).await?);
-                (Start::after_scan(marks), Settings::new())
-            }
-            (None, None) => {
+            None => {
                 let mut progress = Box::pin(Progress::open(zone, repository, id)).await?;
                 if progress.has_segments() {
                     check = Check::Checksums;
@@ -264,14 +300,22 @@ impl Attempt<'_> {
                 files.sync(zone, &*unlocked, u64::MAX, Some(&mut progress)).await?;
                 manifest.rows = Box::pin(progress.copy_rows(zone, repository)).await?;
                 manifest.base_ms = progress.base_ms;
-                (Start::after_scan(progress.marks), Settings::new())
+                let reached = Box::pin(Reached::read(repository, manifest.era)).await?;
+                (Start::after_scan(progress.marks, &reached), Settings::new())
             }
         };
-        let (created_ms, cuts) = if manifest.database_snapshot.is_some() {
-            Box::pin(cut::find(zone, &unlocked)).await?
-        } else {
-            Box::pin(self.cut_with_files(&unlocked, files, &starts, &mut manifest)).await?
-        };
+        // The shipments that exist before the cut have nothing that it lacks.
+        let (stream, _) = manifest.log_start();
+        let previous = Box::pin(Backup::read_chain(repository, None)).await.ok();
+        let previous = previous.map(|it| it.manifest().log_start()).filter(|it| it.0 == stream);
+        let covered = previous.map_or(1, |(_, first)| first);
+        let next_shipment = covered.max(stream.last_number(repository).await? + 1);
+        let (created_ms, cuts) =
+            Box::pin(self.cut_with_files(&unlocked, files, &starts, &mut manifest)).await?;
+        // A follower may be behind them.
+        let has_follower = cuts.iter().any(|cut| cut.unreachable.is_some());
+        manifest.next_shipment =
+            if has_follower && previous.is_some() { covered } else { next_shipment };
         ensure!(zone.cold_revision().await? == manifest.cold_revision, ColdHistoryChanged);
         manifest.created_ms = created_ms;
         if options.is_snapshot {
@@ -282,14 +326,14 @@ impl Attempt<'_> {
 
         let (mut out, mut shards) = (self.writer("logs"), Vec::new());
         for cut in cuts {
-            let start = starts.remove(&cut.shard).unwrap_or(Start::Scanned(Position::default()));
+            let start =
+                starts.remove(&cut.shard).unwrap_or(Start::Scanned(Position::default(), None));
             shards.push(logs::copy(zone, cut, start, &mut out).await?);
         }
         manifest.logs = out.finish().await?;
 
         // The record is read last, so it has every key version that the copied data uses.
-        let key_record =
-            if zone.zone.is_encrypted { zone.raw.key_record(zone.zone.id).await? } else { None };
+        let key_record = zone.key_record().await?;
         let mut out = self.writer("state");
         out.push(&State { shards, key_record }).await?;
         manifest.state = out.finish().await?;
@@ -301,11 +345,6 @@ impl Attempt<'_> {
         manifest.required = Box::pin(fork::write_keys(repository, id)).await?;
         owner::confirm(repository, identity).await?;
         manifest.write(repository).await?;
-        if let Some(parent) = parent
-            && options.is_routine
-        {
-            return Box::pin(parent.open_child(id)).await;
-        }
         // A concurrent prune may have removed a part of the chain.
         Backup::open(repository, Some(id), check).await
     }
@@ -320,7 +359,8 @@ impl Attempt<'_> {
         manifest: &mut Manifest,
     ) -> anyhow::Result<(u64, Vec<ShardCut>)> {
         let positions = starts.iter().map(|(shard, start)| (*shard, start.position())).collect();
-        let mut inventory = Inventory::new(self.writer("inventory"), positions, &self.zone.zone);
+        let mut inventory =
+            Inventory::new(Some(self.writer("inventory")), positions, &self.zone.zone);
         match self.parent {
             Some(parent) => inventory.read_parent(parent).await?,
             None => Box::pin(inventory.read_tables(self.zone, unlocked)).await?,
@@ -357,9 +397,6 @@ impl Attempt<'_> {
     fn warnings(&self, cuts: &[ShardCut]) -> BTreeSet<String> {
         let stranded = cuts.iter().flat_map(|cut| &cut.lease.forks).map(|fork| fork.from);
         let regions = stranded.chain(cuts.iter().filter_map(|cut| cut.unreachable));
-        let warning = |name| {
-            format!("single-region changes that {name} has not replicated yet are not included")
-        };
-        regions.map(|region| warning(self.zone.world.region_name(region))).collect()
+        regions.map(|region| unreplicated_warning(&self.zone.world, region)).collect()
     }
 }

@@ -3,9 +3,9 @@
 //!
 //! The first pass finds the current ends, which cover every row that a scan has seen. It reads the
 //! shards at different times, so the second pass extends each log to one common timestamp. That is
-//! exact up to the skew of the owners' clocks. Inbox entries and moves do not depend on clocks:
-//! they name their [causes](Causes), and further passes include those. A cause was committed before
-//! its effect, so the passes end even under load.
+//! exact up to the skew of the owners' clocks. Inbox entries, moves and direct conversations do not
+//! depend on clocks: they name their [causes](crate::causes), and further passes include those. A
+//! cause was committed before its effect, so the passes end even under load.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -16,15 +16,16 @@ use conversation::log::{LogFrame, LogRow};
 use conversation::shard::{Lease, Starts};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use store::votes::{in_region, read_voted};
-use store::{Mark, Store, StoreError};
+use store::{Mark, Store, StoreError, shipping};
 use tasks::clock;
-use wire::change::{Change, Event, UserEvent};
-use wire::{ConversationId, Durability, Position, RegionId, ShardId, Slot};
+use wire::change::Change;
+use wire::{Durability, Position, RegionId, ShardId, Slot};
 
+use crate::causes::{self, Counter};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
 
-const ROWS_PER_READ: usize = 128;
-const PASSES_MAX: usize = 64;
+pub(crate) const ROWS_PER_READ: usize = 128;
+pub(crate) const PASSES_MAX: usize = 64;
 
 /// A purge or a takeover removed frames that the backup needs. Another attempt can succeed.
 #[derive(Debug, thiserror::Error)]
@@ -44,55 +45,24 @@ pub(crate) struct ShardCut {
     voted: BTreeMap<Slot, RegionId>,
 }
 
-/// For each conversation, the highest `ver` and `seq` to which an included change refers.
+/// For each counter, the highest number to which an included change refers.
 #[derive(Default)]
-struct Causes {
-    vers: HashMap<ConversationId, u64>,
-    seqs: HashMap<ConversationId, u64>,
-}
+struct Causes(HashMap<Counter, u64>);
 
 impl Causes {
-    fn add_for(&mut self, change: &Change) {
-        if let Event::MovedIn(_) = &change.event {
-            raise(&mut self.vers, change.conversation, change.ver - 1);
+    fn add(&mut self, causes: impl IntoIterator<Item = (Counter, u64)>) {
+        for (counter, number) in causes {
+            let known = self.0.entry(counter).or_default();
+            *known = number.max(*known);
         }
-        let Event::User(event) = &change.event else { return };
-        match event {
-            UserEvent::Joined(joined) => raise(&mut self.vers, joined.conversation, joined.at_ver),
-            UserEvent::Left(left) => raise(&mut self.vers, left.conversation, left.at_ver),
-            UserEvent::Consented(it) => raise(&mut self.vers, it.conversation, it.since.ver),
-            UserEvent::Mentioned(it) => raise(&mut self.vers, it.conversation, it.at.ver),
-            UserEvent::ThreadChanged(it) => {
-                raise(&mut self.vers, it.state.conversation, it.state.at.ver);
-            }
-            UserEvent::Active(active) => {
-                for activity in &active.conversations {
-                    raise(&mut self.seqs, activity.conversation, activity.seq);
-                }
-            }
-            UserEvent::ProfileChanged(_) | UserEvent::Configured(_) => {}
-        }
-    }
-
-    fn merge(&mut self, other: Self) {
-        other.vers.into_iter().for_each(|(id, ver)| raise(&mut self.vers, id, ver));
-        other.seqs.into_iter().for_each(|(id, seq)| raise(&mut self.seqs, id, seq));
-    }
-
-    fn is_empty(&self) -> bool {
-        self.vers.is_empty() && self.seqs.is_empty()
     }
 
     fn contains(&self, change: &Change) -> bool {
-        let message = change.event.message().zip(self.seqs.get(&change.conversation));
-        self.vers.get(&change.conversation).is_some_and(|ver| change.ver <= *ver)
-            || message.is_some_and(|(message, seq)| message.seq <= *seq)
+        let is_wanted = |(counter, number): (Counter, u64)| {
+            self.0.get(&counter).is_some_and(|highest| number <= *highest)
+        };
+        causes::numbers(change).any(is_wanted)
     }
-}
-
-fn raise(highest: &mut HashMap<ConversationId, u64>, id: ConversationId, number: u64) {
-    let known = highest.entry(id).or_default();
-    *known = number.max(*known);
 }
 
 /// The frames that a pass includes in addition to the known causes.
@@ -117,7 +87,7 @@ pub(crate) async fn find(
     tokio::time::sleep(Duration::from_millis(2)).await;
     let mut causes = extend_all(&mut cuts, store, Pass::Until { ts_ms }, &causes).await?;
     for _ in 0..PASSES_MAX {
-        if causes.is_empty() {
+        if causes.0.is_empty() {
             return Ok((ts_ms, cuts));
         }
         causes = extend_all(&mut cuts, store, Pass::OnlyCauses, &causes).await?;
@@ -153,7 +123,7 @@ async fn extend_all(
     let mut steps = stream::iter(steps).buffered(CONCURRENT_SHARDS_MAX);
     let mut all = Causes::default();
     while let Some(causes) = steps.try_next().await? {
-        all.merge(causes);
+        all.add(causes.0);
     }
     Ok(all)
 }
@@ -186,7 +156,16 @@ pub(crate) async fn read_page(
     Ok((rows, has_more))
 }
 
-fn serving_region(shard: ShardId, lease: &Lease) -> Option<RegionId> {
+/// Returns the cursors that a restored zone needs.
+pub(crate) async fn cursors(
+    store: &dyn Store,
+    shard: ShardId,
+) -> Result<Vec<(String, Position)>, StoreError> {
+    let all = store.cursors(shard).await?.into_iter().map(|(name, at)| (name.to_string(), at));
+    Ok(all.filter(|(name, _)| name != shipping::CURSOR).collect())
+}
+
+pub(crate) fn serving_region(shard: ShardId, lease: &Lease) -> Option<RegionId> {
     lease.acting.filter(|_| shard.durability == Durability::Region).map(|acting| acting.region)
 }
 
@@ -195,13 +174,12 @@ impl ShardCut {
         let lease = zone.raw.lease(shard).await?;
         let serving = serving_region(shard, &lease).unwrap_or(zone.region);
         let replica = zone.raw.at(serving);
-        let (source, unreachable, cursors) = match retry(|| replica.cursors(shard)).await {
+        let (source, unreachable, cursors) = match retry(|| cursors(&*replica, shard)).await {
             Err(StoreError::Unavailable { .. }) if serving != zone.region => {
-                (zone.region, Some(serving), zone.raw.cursors(shard).await?)
+                (zone.region, Some(serving), cursors(&*zone.raw, shard).await?)
             }
             cursors => (serving, None, cursors?),
         };
-        let cursors = cursors.into_iter().map(|(name, at)| (name.to_string(), at)).collect();
         let end = projected(&zone.raw, shard, source).await?;
         Ok(Self { shard, lease, source, unreachable, cursors, end, voted: BTreeMap::new() })
     }
@@ -278,7 +256,7 @@ impl ShardCut {
             }
             for row in &rows {
                 let frame = LogFrame::from_row(row)?;
-                frame.changes.iter().for_each(|change| beyond_end.add_for(change));
+                frame.changes.iter().for_each(|change| beyond_end.add(causes::causes(change)));
                 next = frame.slot.next();
                 let is_due = match pass {
                     Pass::All => true,
@@ -287,7 +265,7 @@ impl ShardCut {
                 };
                 if is_due || frame.changes.iter().any(|change| wanted.contains(change)) {
                     self.end = Position { epoch: frame.epoch, slot: next };
-                    included.merge(std::mem::take(&mut beyond_end));
+                    included.add(beyond_end.0.drain());
                 }
             }
             if !has_more {

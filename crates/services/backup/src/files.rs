@@ -3,7 +3,7 @@
 //! The stream `files` has the content of new and changed objects. The stream `index` has the
 //! changes to the set of current objects. Only that set is held in memory.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ use crate::segment::{Reader, Writer};
 use crate::zone::{Place, ZoneAccess};
 
 /// Maximum number of files that a manifest names in one list.
-const NAMED_FILES_MAX: usize = 20;
+pub(crate) const NAMED_FILES_MAX: usize = 20;
 
 type Hash = [u8; 16];
 /// The objects by the hash of their place and key.
@@ -174,7 +174,7 @@ impl<'a> Copier<'a> {
                 let Some(content) = found(place.storage.objects.get(key).await)? else {
                     return Ok(());
                 };
-                let stored = self.copy(place, content, version).await?;
+                let stored = copy(&mut self.contents, place, content, version).await?;
                 // Empty markers are not encrypted.
                 let checksum = match decrypting.filter(|_| object.size > 0) {
                     Some(storage) => read_checksum(storage, key).await,
@@ -189,26 +189,6 @@ impl<'a> Copier<'a> {
         self.index.insert(name, entry);
         self.used_places.insert(place.name.clone());
         Ok(())
-    }
-
-    /// Copies an object in its stored form, and returns the checksum of that.
-    async fn copy(
-        &mut self,
-        place: &Place,
-        object: GetResult,
-        version: Hash,
-    ) -> anyhow::Result<ShortHash> {
-        let header =
-            Header { place: place.name.clone(), key: object.meta.location.to_string(), version };
-        self.contents.push(&header).await?;
-        let mut chunks = objects::stream(object);
-        let mut hash = Context::new(&SHA256);
-        while let Some(chunk) = chunks.try_next().await? {
-            hash.update(&chunk);
-            self.contents.push(&Some(chunk)).await?;
-        }
-        self.contents.push(&None::<Bytes>).await?;
-        Ok(finish_checksum(hash))
     }
 
     /// Returns a place of which `index` has an intact copy of an object.
@@ -285,6 +265,26 @@ impl<'a> Copier<'a> {
     }
 }
 
+/// Copies an object in its stored form, and returns the checksum of that.
+pub(crate) async fn copy(
+    out: &mut Writer<'_>,
+    place: &Place,
+    object: GetResult,
+    version: Hash,
+) -> anyhow::Result<ShortHash> {
+    let header =
+        Header { place: place.name.clone(), key: object.meta.location.to_string(), version };
+    out.push(&header).await?;
+    let mut chunks = objects::stream(object);
+    let mut hash = Context::new(&SHA256);
+    while let Some(chunk) = chunks.try_next().await? {
+        hash.update(&chunk);
+        out.push(&Some(chunk)).await?;
+    }
+    out.push(&None::<Bytes>).await?;
+    Ok(finish_checksum(hash))
+}
+
 fn describe(objects: &[Expected<'_>], state: &str) -> Vec<String> {
     let named =
         objects.iter().take(NAMED_FILES_MAX).map(|Expected { key, message, .. }| match message {
@@ -324,23 +324,56 @@ pub(crate) async fn check_empty(places: &[Place]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes the current objects of a backup, over any that the storage has.
+/// Writes the current objects of a backup and its tail, over any that the storage has. `earlier` has
+/// the keys of the inventory before the tail.
 pub(crate) async fn restore(
     backup: &Backup,
     places: &[Place],
-    headers: &HashMap<String, Headers>,
+    inventory: &Inventory<'_>,
+    earlier: &HashSet<String>,
 ) -> anyhow::Result<()> {
-    let index = read_index(backup).await?;
-    let mut reader = backup.read(|manifest| &manifest.files);
+    let (index, current, headers) =
+        (read_index(backup).await?, inventory.keys(), inventory.headers());
+    let is_deleted = |key: &str| earlier.contains(key) && !current.contains(key);
+    let is_current = |Header { place, key, version }: &Header| {
+        index.get(&name_of(place, key)).is_some_and(|it| it.version == *version) && !is_deleted(key)
+    };
+    Box::pin(write(backup.read(|manifest| &manifest.files), places, &headers, is_current)).await?;
+    let shipped = backup.tail.iter().flat_map(|tail| &tail.files).collect();
+    let shipped = Reader::new(&backup.repository, shipped);
+    Box::pin(write(shipped, places, &headers, |header| current.contains(&header.key))).await?;
+    // The markers that the service wrote during the tail were not shipped.
+    let has_changed = |key: &str| inventory.touched.contains(key) || is_deleted(key);
+    for place in places {
+        mark_orphans(place, backup, &index, &has_changed).await?;
+    }
+    Ok(())
+}
+
+/// Writes the objects of a stream whose keys have a prefix.
+pub(crate) async fn restore_under(
+    reader: Reader<'_>,
+    places: &[Place],
+    prefix: &str,
+) -> anyhow::Result<()> {
+    write(reader, places, &HashMap::new(), |header| header.key.starts_with(prefix)).await
+}
+
+async fn write(
+    mut reader: Reader<'_>,
+    places: &[Place],
+    headers: &HashMap<&str, &Headers>,
+    is_selected: impl Fn(&Header) -> bool,
+) -> anyhow::Result<()> {
     while let Some(header) = reader.next::<Header>().await? {
-        let Header { place, key, version } = header;
         let mut chunks = Box::pin(stream::try_unfold(&mut reader, next_chunk));
-        if index.get(&name_of(&place, &key)).is_some_and(|entry| entry.version == version) {
+        if is_selected(&header) {
+            let Header { place, key, .. } = header;
             let Some(Place { storage, .. }) = places.iter().find(|it| it.name == place) else {
                 bail!("the target has no storage for the files of {place}");
             };
             let path = Path::parse(&key)?;
-            let writer = match headers.get(&key) {
+            let writer = match headers.get(key.as_str()) {
                 Some(it) => storage.writer(path, &it.content_type, &it.disposition),
                 None => storage.writer(path, "application/octet-stream", "attachment"),
             };
@@ -350,15 +383,17 @@ pub(crate) async fn restore(
         }
         while chunks.try_next().await?.is_some() {}
     }
-    for place in places {
-        mark_orphans(place, backup, &index).await?;
-    }
     Ok(())
 }
 
 /// Makes the media service remove the uploads that followed the backup, which no erasure would find.
 /// The compliance service needs no marker for its objects.
-async fn mark_orphans(place: &Place, backup: &Backup, index: &Index) -> anyhow::Result<()> {
+async fn mark_orphans(
+    place: &Place,
+    backup: &Backup,
+    index: &Index,
+    has_changed: &impl Fn(&str) -> bool,
+) -> anyhow::Result<()> {
     let may_be_later = |object: &ObjectMeta| {
         if backup.needs_database_snapshot() {
             object.last_modified.timestamp_millis().unsigned_abs() + OVERLAP_MS
@@ -370,7 +405,7 @@ async fn mark_orphans(place: &Place, backup: &Backup, index: &Index) -> anyhow::
     for prefix in &place.prefixes {
         let mut objects = place.storage.objects.list(Some(prefix));
         while let Some(object) = objects.try_next().await? {
-            if may_be_later(&object)
+            if (may_be_later(&object) || has_changed(object.location.as_ref()))
                 && let Some(marker) = media::due_marker(&object.location)
             {
                 place.storage.mark(&marker).await?;

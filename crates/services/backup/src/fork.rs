@@ -21,18 +21,21 @@ use objects::Path;
 use wire::{Era, Restore};
 
 use crate::decisions::{self, Decisions, Later, Skip};
+use crate::log::Stream;
 use crate::manifest::{self, Backup};
 use crate::options::RestoreOptions;
 use crate::owner;
-use crate::repository::{Location, Repository};
+use crate::repository::{Location, Repository, is_outage};
 use crate::segment::{Reader, Segment, Writer, checksum};
 use crate::zone::{ZoneAccess, retry};
 
-/// An accepted loss in the embedded store starts an era, which only the next backup records. A
-/// restore assumes that there were at most this many since.
+/// An accepted loss in the embedded store starts an era, which a mesh without a running backup
+/// records only with its next one. A restore assumes that there were at most this many since.
 const UNRECORDED_ERAS_MAX: usize = 2;
 /// The eras that `--era` may skip. They are used up for good, and no restore can follow the last.
 const SKIPPED_ERAS_MAX: u8 = 16;
+/// See [`unrecorded_era`].
+const UNRECORDED_STEP_MS: u64 = 10 * 60 * 1_000;
 const ERAS: &str = "eras";
 pub(crate) const LEDGER: &str = "ledger";
 /// The content of an era marker that does not have the time of its backup.
@@ -293,7 +296,7 @@ async fn original(zone: &ZoneAccess, backup: &Backup) -> Option<Repository> {
 }
 
 /// Reserves the next era in the backup's repository and in the `original` one. An operator who sets
-/// `era_min` keeps track of the eras, so only the former is written, and it may be read-only.
+/// `era_min` keeps track of the eras, so only the former is written.
 async fn reserve_era(
     backup: &Backup,
     original: Option<&Repository>,
@@ -302,8 +305,9 @@ async fn reserve_era(
     let (own, mut others_ms) = (backup.manifest(), BTreeSet::new());
     let (mut highest, mut last) = (own.highest_epoch, Era(0));
     for repository in original.into_iter().chain([&backup.repository]) {
-        let epochs = manifest::highest_epochs(repository).await?;
-        highest = epochs.into_iter().fold(highest, Ord::max);
+        let manifests = manifest::readable(repository).await?;
+        highest = manifests.iter().map(|it| it.highest_epoch).fold(highest, Ord::max);
+        last = Stream::all(repository).await?.iter().map(|it| it.era).fold(last, Ord::max);
         for key in repository.list(ERAS).await? {
             let Some(era) = era_of(&key) else { continue };
             last = last.max(era);
@@ -333,24 +337,31 @@ async fn reserve_era(
         last = next_era(highest, last).with_context(|| {
             format!("all {} eras are used: see {}", Era::MAX.0, backup.repository.describe(ERAS))
         })?;
-        let mut is_new = true;
-        // The original comes last and does not decide, because both URLs may name the same place.
-        let targets = [Some(&backup.repository), original.filter(|_| era_min.is_none())];
-        for (index, repository) in targets.into_iter().flatten().enumerate() {
-            match write_marker(repository, last, own.as_of_ms()).await {
-                Ok(is_written) => is_new &= is_written || index > 0,
-                Err(_) if era_min.is_some() => {}
-                Err(error) => bail!(
-                    "{error}. Allow writes, or pass --era with a number of at least {} that is \
-                     above those of all earlier restores",
-                    last.0
-                ),
+        let is_new = match write_marker(&backup.repository, last, own.as_of_ms()).await {
+            Ok(is_new) => is_new,
+            Err(_) if era_min.is_some() => true,
+            Err(error) if is_outage(&error) => return Err(error),
+            Err(_) => {
+                last = unrecorded_era(last, own.as_of_ms());
+                true
             }
+        };
+        // The original does not decide, because both URLs may name the same place.
+        if let Some(original) = original.filter(|_| era_min.is_none()) {
+            _ = write_marker(original, last, own.as_of_ms()).await;
         }
         if is_new {
             return Ok(Restore { era: last, shared_until_ms: others_ms.first().copied() });
         }
     }
+}
+
+/// Returns the era for a restore that cannot be recorded. It rises whenever the age of the backup
+/// doubles, so that a later restore from the same disk gets a higher one.
+fn unrecorded_era(next: Era, backup_ms: u64) -> Era {
+    let steps = (tasks::clock::unix_ms().abs_diff(backup_ms) / UNRECORDED_STEP_MS + 1).ilog2();
+    let skipped = steps.min(SKIPPED_ERAS_MAX.into()) as u8;
+    Era(next.0.saturating_add(skipped).min(Era::MAX.0))
 }
 
 /// Marks an era as used. Returns `false` if it already is.

@@ -47,22 +47,38 @@ pub(crate) struct Expected<'a> {
     pub(crate) is_optional: bool,
 }
 
+/// The objects of one table entry.
+pub(crate) struct Named {
+    pub(crate) service: &'static str,
+    pub(crate) keys: Vec<String>,
+}
+
 pub(crate) struct Inventory<'a> {
     /// The items by the tenant, table and key of their entry.
     items: BTreeMap<String, Item>,
     /// The items reflect each log before this position.
     positions: HashMap<ShardId, Position>,
-    changes: Writer<'a>,
+    /// `None` if the inventory is not part of a new backup.
+    changes: Option<Writer<'a>>,
+    /// Without `changes`, the objects whose entries were written by the applied frames.
+    pub(crate) touched: HashSet<String>,
     zone: &'a Zone,
 }
 
 impl<'a> Inventory<'a> {
     pub(crate) fn new(
-        changes: Writer<'a>,
+        changes: Option<Writer<'a>>,
         positions: HashMap<ShardId, Position>,
         zone: &'a Zone,
     ) -> Self {
-        Self { items: BTreeMap::new(), positions, changes, zone }
+        Self { items: BTreeMap::new(), positions, changes, touched: HashSet::new(), zone }
+    }
+
+    /// Reads the inventory of a backup, without its tail.
+    pub(crate) async fn of(backup: &Backup, zone: &'a Zone) -> anyhow::Result<Self> {
+        let mut inventory = Self::new(None, HashMap::new(), zone);
+        inventory.read_parent(backup).await?;
+        Ok(inventory)
     }
 
     pub(crate) async fn read_parent(&mut self, parent: &Backup) -> anyhow::Result<()> {
@@ -119,8 +135,7 @@ impl<'a> Inventory<'a> {
             let key = cold_history::object::key(&object);
             let hash = ShortHash::new(&HEXLOWER.encode(&object.sha256));
             let item = Some(Item::ColdHistory { key: key.clone(), hash });
-            self.changes.push(&(&key, &item)).await?;
-            self.set(key, item);
+            self.record(key, item).await?;
         }
         Ok(())
     }
@@ -133,24 +148,25 @@ impl<'a> Inventory<'a> {
     ) -> anyhow::Result<()> {
         let starts = &cut.lease.starts;
         let mut next = starts.bound(self.positions.insert(cut.shard, cut.end).unwrap_or_default());
-        let mut closed = BTreeMap::<TenantId, HashSet<[u8; 16]>>::new();
         while next < cut.end.slot {
-            for row in &cut.read(store, next).await? {
-                let frame = LogFrame::from_row(row)?;
-                for entry in frame.changes.iter().filter_map(|change| change.event.stored()) {
-                    self.apply(entry).await?;
-                }
-                for change in &frame.changes {
-                    if let Event::Closed(it) = &change.event
-                        && change.conversation.kind == ConversationKind::Registry
-                    {
-                        closed
-                            .entry(it.tenant.clone())
-                            .or_default()
-                            .insert(change.conversation.root().unique);
-                    }
-                }
-                next = frame.slot.next();
+            let rows = cut.read(store, next).await?;
+            let frames = rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?;
+            Box::pin(self.apply_frames(&frames)).await?;
+            next.0 += frames.len() as u64;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn apply_frames(&mut self, frames: &[LogFrame]) -> anyhow::Result<()> {
+        let mut closed = BTreeMap::<TenantId, HashSet<[u8; 16]>>::new();
+        for change in frames.iter().flat_map(|frame| &frame.changes) {
+            if let Some(entry) = change.event.stored() {
+                self.apply(entry).await?;
+            } else if let Event::Closed(it) = &change.event
+                && change.conversation.kind == ConversationKind::Registry
+            {
+                let tables = closed.entry(it.tenant.clone()).or_default();
+                tables.insert(change.conversation.root().unique);
             }
         }
         for (tenant, tables) in &closed {
@@ -175,25 +191,29 @@ impl<'a> Inventory<'a> {
             }
         }
         for key in removed {
-            self.changes.push(&(&key, &None::<Item>)).await?;
-            self.set(key, None);
+            self.record(key, None).await?;
         }
         Ok(())
     }
 
     async fn apply(&mut self, entry: &Stored) -> anyhow::Result<()> {
-        let key = format!("{}/{}/{}", entry.tenant, entry.table, entry.key);
-        let item = if media::inventory::is_record(entry) {
-            media::inventory::ready_file(entry, self.zone.is_encrypted)
-                .map(|file| file.map(Item::File))
+        let (key, item) = (key_of(entry), item_of(entry, self.zone));
+        let item = if self.changes.is_some() {
+            item.with_context(|| format!("the record of {key} is malformed"))?
         } else {
-            compliance::inventory::item(entry).map(|item| item.map(Item::Compliance))
+            // A restore cannot be refused for that.
+            let item = item.unwrap_or_default();
+            self.touched.extend(item.iter().flat_map(Item::keys));
+            item
         };
-        let item = item.with_context(|| format!("the record of {key} is malformed"))?;
-        if self.items.get(&key) != item.as_ref() {
-            self.changes.push(&(&key, &item)).await?;
-            self.set(key, item);
+        if self.items.get(&key) == item.as_ref() { Ok(()) } else { self.record(key, item).await }
+    }
+
+    async fn record(&mut self, key: String, item: Option<Item>) -> anyhow::Result<()> {
+        if let Some(changes) = &mut self.changes {
+            changes.push(&(&key, &item)).await?;
         }
+        self.set(key, item);
         Ok(())
     }
 
@@ -256,19 +276,58 @@ impl<'a> Inventory<'a> {
         objects
     }
 
+    /// Returns the keys of the [objects](Self::objects).
+    pub(crate) fn keys(&self) -> HashSet<String> {
+        self.objects().iter().map(|object| object.key.to_owned()).collect()
+    }
+
+    /// Returns the headers of the attachments and thumbnails, by their keys.
+    pub(crate) fn headers(&self) -> HashMap<&str, &Headers> {
+        let mut headers = HashMap::new();
+        for item in self.items.values() {
+            if let Item::File(file) = item {
+                let objects = file.objects.iter();
+                headers.extend(objects.filter_map(|it| Some((&*it.key, it.headers.as_ref()?))));
+            }
+        }
+        headers
+    }
+
     pub(crate) async fn finish(self) -> anyhow::Result<Vec<Segment>> {
-        self.changes.finish().await
+        let Some(changes) = self.changes else { return Ok(Vec::new()) };
+        changes.finish().await
     }
 }
 
-/// Returns the headers of a backup's attachments and thumbnails, by their keys.
-pub(crate) async fn headers(backup: &Backup) -> anyhow::Result<HashMap<String, Headers>> {
-    let mut changes = backup.read(|manifest| &manifest.inventory);
-    let mut headers = HashMap::new();
-    while let Some((_, item)) = changes.next::<(String, Option<Item>)>().await? {
-        if let Some(Item::File(file)) = item {
-            headers.extend(file.objects.into_iter().filter_map(|it| Some((it.key, it.headers?))));
+impl Item {
+    fn keys(&self) -> Vec<String> {
+        match self {
+            Self::File(file) => file.objects.iter().map(|object| object.key.clone()).collect(),
+            Self::ColdHistory { key, .. }
+            | Self::Compliance(
+                Kept::HeldObject { key, .. } | Kept::Takeout { key, .. } | Kept::AuditPage { key },
+            ) => vec![key.clone()],
+            Self::Compliance(Kept::Hold { .. } | Kept::Lost { .. }) => Vec::new(),
         }
     }
-    Ok(headers)
+}
+
+/// Identifies a table entry within its zone.
+pub(crate) fn key_of(entry: &Stored) -> String {
+    format!("{}/{}/{}", entry.tenant, entry.table, entry.key)
+}
+
+fn item_of(entry: &Stored, zone: &Zone) -> serde_json::Result<Option<Item>> {
+    if media::inventory::is_record(entry) {
+        Ok(media::inventory::ready_file(entry, zone.is_encrypted)?.map(Item::File))
+    } else {
+        Ok(compliance::inventory::item(entry)?.map(Item::Compliance))
+    }
+}
+
+/// Returns the objects that a table entry names, if it is valid and has any.
+pub(crate) fn named_by(entry: &Stored, zone: &Zone) -> Option<Named> {
+    let item = item_of(entry, zone).ok()??;
+    let service = if matches!(item, Item::File(_)) { "media" } else { "compliance" };
+    Some(Named { service, keys: item.keys() })
 }

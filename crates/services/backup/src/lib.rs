@@ -6,18 +6,23 @@
 //! backup adds only the frames and files since its parent. Values are copied in their stored form,
 //! so an encrypted zone stays encrypted. The format is the same for all stores.
 //!
+//! Between the backups, a [`Shipper`] writes the new frames and files to the *shipped log* every few
+//! seconds. A restore adds that log to a backup, up to any time.
+//!
 //! | module | purpose |
 //! |---|---|
 //! | `zone` | access to the store and the files of a zone |
 //! | `repository`, `segment`, `manifest` | the layout, the checksums and the chains of backups |
 //! | `owner` | decides whether a mesh may write to a destination |
 //! | [`rollback`] | detects a store that is older than its backups |
-//! | `cut`, `logs` | chooses the end of each shard log, and copies and replays frames |
+//! | `shipper`, `log` | the running backup, and the format of its log |
+//! | `later` | reads the frames that follow a restored point |
+//! | `cut`, `causes`, `logs` | chooses the end of each shard log, and copies and replays frames |
 //! | `files` | copies the objects of the media and compliance services |
 //! | `inventory` | tracks the files that a complete backup must have |
 //! | `progress` | scans the rows, and saves the checkpoints of a full backup |
 //! | `rows` | imports the rows into either store |
-//! | `snapshot` | leaves the rows of a large zone to a snapshot of the database |
+//! | `snapshot` | restores the backups of 0.3.0 whose rows are in a snapshot of the database |
 //! | `create`, `prune`, `restore`, `contents` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
 //! | `decisions` | mirrors, expires and restores the other decisions in the ledger |
@@ -25,6 +30,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod causes;
 mod contents;
 mod create;
 mod cut;
@@ -32,6 +38,8 @@ mod decisions;
 mod files;
 mod fork;
 mod inventory;
+mod later;
+mod log;
 mod logs;
 mod manifest;
 mod options;
@@ -43,21 +51,24 @@ mod restore;
 pub mod rollback;
 mod rows;
 mod segment;
+mod shipper;
 mod snapshot;
 pub mod status;
 mod zone;
 
 pub use contents::Contents;
-pub use create::{create, new_id};
+pub use create::{create, create_and_prune, new_id};
 pub use decisions::{Later, Skip, merge_ledgers};
 pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
 pub use options::{CreateOptions, RestoreOptions};
 pub use owner::{NotOwner, check_destination, is_owner};
 pub use prune::{Pruned, clock_without_store, has_expired, prune};
-pub use repository::{Location, NewFolders, Repository};
+pub use repository::{Location, NewFolders, Repository, concise};
 pub use restore::{Repeated, needs_restore, restore};
 pub use segment::Check;
+pub use shipper::election::Election;
+pub use shipper::{Opened, SHIP_INTERVAL, Shipper, Source, Status};
 pub use zone::{Place, ZoneAccess};
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Manifests, and the chain that leads from a full backup to an incremental one.
 
+mod tail;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -13,6 +15,8 @@ use serde::{Deserialize, Serialize};
 use wire::version::{self, STAMP};
 use wire::{Epoch, Era, Position, ShardId, Slot};
 
+use self::tail::Tail;
+use crate::log::Stream;
 use crate::repository::{BACKUPS, LATEST, Repository, is_outage};
 use crate::segment::{Check, Reader, Segment, checksum};
 use crate::snapshot::DatabaseSnapshot;
@@ -65,7 +69,10 @@ pub struct Manifest {
     pub warnings: Vec<String>,
     /// Describes data that is known to be missing, which makes the backup incomplete.
     pub missing: Vec<String>,
-    /// Takes the place of the rows and the files.
+    /// The number of the first shipment that it may lack. Those of 0.3.0 and before have 0.
+    #[serde(default)]
+    pub(crate) next_shipment: u64,
+    /// Takes the place of the rows and the files. Only release 0.3.0 has written it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) database_snapshot: Option<DatabaseSnapshot>,
     pub(crate) rows: Vec<Segment>,
@@ -80,7 +87,7 @@ pub struct Manifest {
 }
 
 /// The only record of the stream `state`.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct State {
     pub(crate) shards: Vec<ShardState>,
     pub(crate) key_record: Option<Vec<u8>>,
@@ -147,6 +154,16 @@ impl Manifest {
             prune_error: None,
             warnings: self.missing.iter().chain(&self.warnings).cloned().collect(),
         }
+    }
+
+    /// Returns the stream and the number from which the shipped log continues this backup.
+    pub(crate) fn log_start(&self) -> (Stream, u64) {
+        (Stream::new(self.writer, self.era), self.next_shipment.max(1))
+    }
+
+    pub(crate) async fn read_state(&self, repository: &Repository) -> anyhow::Result<State> {
+        let mut reader = Reader::new(repository, self.state.iter().collect());
+        reader.next::<State>().await?.context("the backup has no shards")
     }
 
     /// Returns whether this backup has continued another one, and needs its directory.
@@ -242,13 +259,7 @@ async fn read_ahead(repository: &Repository, newest: &Manifest) -> BTreeMap<Stri
 
 /// Returns the intact manifests, oldest first. Fails if one has another format.
 pub(crate) async fn all(repository: &Repository) -> anyhow::Result<Vec<Manifest>> {
-    since(repository, "").await
-}
-
-/// Like [`all`], without the backups whose ID sorts before `first`.
-pub(crate) async fn since(repository: &Repository, first: &str) -> anyhow::Result<Vec<Manifest>> {
-    let mut ids = repository.ids().await?;
-    ids.retain(|id| id.as_str() >= first);
+    let ids = repository.ids().await?;
     let mut manifests = Vec::new();
     for (id, bytes) in read_many(repository, ids).await? {
         check_format(&bytes, repository, &id)?;
@@ -258,13 +269,12 @@ pub(crate) async fn since(repository: &Repository, first: &str) -> anyhow::Resul
     Ok(manifests)
 }
 
-/// Returns the highest epoch of each intact backup. Backups of another format are skipped: their
-/// data cannot have been carried over, so their epochs belong to an unrelated history.
-pub(crate) async fn highest_epochs(repository: &Repository) -> anyhow::Result<Vec<Epoch>> {
+/// Like [`all`], but skips the backups of another format. Their data cannot have been carried over,
+/// so they belong to an unrelated history.
+pub(crate) async fn readable(repository: &Repository) -> anyhow::Result<Vec<Manifest>> {
     let manifests = read_many(repository, repository.ids().await?).await?;
-    let intact =
-        manifests.iter().filter_map(|(id, bytes)| Manifest::decode(bytes, repository, id).ok());
-    Ok(intact.map(|manifest| manifest.highest_epoch).collect())
+    let decoded = manifests.iter().map(|(id, bytes)| Manifest::decode(bytes, repository, id));
+    Ok(decoded.filter_map(Result::ok).collect())
 }
 
 /// Returns the IDs of the finished backups until a time, newest first, whether or not they are intact.
@@ -310,11 +320,12 @@ pub async fn list(repository: &Repository) -> anyhow::Result<Vec<Summary>> {
     Ok(all(repository).await?.iter().map(Manifest::summary).collect())
 }
 
-/// A backup together with the earlier ones that it extends.
+/// A backup together with the earlier ones that it extends, and possibly the log that follows it.
 pub struct Backup {
     pub(crate) repository: Repository,
-    /// Starts with the full backup. Never empty.
+    /// Starts with the full backup. Never empty. The last one describes the end of the tail.
     pub(crate) chain: Vec<Manifest>,
+    pub(crate) tail: Option<Tail>,
 }
 
 impl Backup {
@@ -343,8 +354,19 @@ impl Backup {
         Ok(backup)
     }
 
-    /// Opens the newest intact backup that is not later than `until_ms`. Also returns a warning for
-    /// each damaged one that it passes over.
+    /// Opens the newest backup together with the whole shipped log, and verifies both.
+    ///
+    /// # Errors
+    /// Fails if any part is missing or damaged.
+    pub async fn latest(repository: &Repository, check: Check) -> anyhow::Result<Self> {
+        let mut backup = Box::pin(Self::open(repository, None, check)).await?;
+        let damage = Box::pin(backup.add_tail(u64::MAX, check)).await?;
+        ensure!(damage.is_empty(), "{}", damage.join("; "));
+        Ok(backup)
+    }
+
+    /// Opens the newest intact backup that is not later than `until_ms`, together with the shipped
+    /// log up to that time. Also returns a warning for each damaged part that it passes over.
     ///
     /// # Errors
     /// Fails if there is none, or if the repository is unreachable.
@@ -375,7 +397,16 @@ impl Backup {
                 anyhow::Ok(backup)
             };
             match Box::pin(opened).await {
-                Ok(backup) => return Ok((backup, warnings)),
+                Ok(mut backup) => {
+                    warnings.extend(Box::pin(backup.add_tail(until_ms, Check::Checksums)).await?);
+                    let (stream, _) = backup.manifest().log_start();
+                    let later = Stream::all(repository).await?.pop().filter(|it| *it > stream);
+                    warnings.extend(later.filter(|_| until_ms == u64::MAX).map(|later| {
+                        let name = repository.describe(&later.directory());
+                        format!("the messages in {name} are not included: it has no intact backup")
+                    }));
+                    return Ok((backup, warnings));
+                }
                 Err(error) if is_outage(&error) => return Err(error),
                 Err(error) => {
                     warnings.push(format!("the newer backup {id} was passed over: {error:#}"));
@@ -386,20 +417,6 @@ impl Backup {
         let zone = &repository.zone;
         Err(first_error
             .unwrap_or_else(|| anyhow!("zone {zone} has no backup from that time or before")))
-    }
-
-    /// Opens a new child of this backup. Verifies the chain again only if it is no longer the
-    /// newest one, which is never pruned.
-    pub(crate) async fn open_child(&self, id: &str) -> anyhow::Result<Self> {
-        let repository = &self.repository;
-        let latest = repository.get(LATEST).await?.unwrap_or_default();
-        if latest != self.manifest().id {
-            return Self::open(repository, Some(id), Check::Sizes).await;
-        }
-        let bytes = repository.get(&key(id)).await?.unwrap_or_default();
-        let mut chain = self.chain.clone();
-        chain.push(Manifest::decode(&bytes, repository, id)?);
-        Ok(Self { repository: repository.clone(), chain })
     }
 
     /// Returns a mesh's newest backup that has an intact manifest, for a comparison with a store. It
@@ -414,10 +431,13 @@ impl Backup {
             return Ok(Some(backup));
         }
         let newest = all(repository).await?.into_iter().rfind(|it| it.writer == writer);
-        Ok(newest.map(|manifest| Self { repository: repository.clone(), chain: vec![manifest] }))
+        Ok(newest.map(|it| Self { repository: repository.clone(), chain: vec![it], tail: None }))
     }
 
-    async fn read_chain(repository: &Repository, id: Option<&str>) -> anyhow::Result<Self> {
+    pub(crate) async fn read_chain(
+        repository: &Repository,
+        id: Option<&str>,
+    ) -> anyhow::Result<Self> {
         let missing = |key: &str| {
             format!("the backup is incomplete: {:?} is missing", repository.describe(key))
         };
@@ -442,7 +462,7 @@ impl Backup {
             chain.push(manifest);
         }
         chain.reverse();
-        Ok(Self { repository: repository.clone(), chain })
+        Ok(Self { repository: repository.clone(), chain, tail: None })
     }
 
     /// Fails if the backup lacks data, or if later erasures cannot have reached its destination.
@@ -494,14 +514,24 @@ impl Backup {
         self.chain.last().expect("a chain is never empty")
     }
 
+    /// Identifies the state that a restore reaches.
+    #[must_use]
+    pub fn point(&self) -> String {
+        let Manifest { id, created_ms, .. } = self.manifest();
+        let with_tail = |tail: &Tail| format!("{id}+{}@{created_ms}", tail.numbers.end);
+        self.tail.as_ref().map_or_else(|| id.clone(), with_tail)
+    }
+
     /// Reads one stream of all backups in the chain, oldest first.
     pub(crate) fn read(&self, stream: fn(&Manifest) -> &Vec<Segment>) -> Reader<'_> {
         Reader::new(&self.repository, self.chain.iter().flat_map(stream).collect())
     }
 
     pub(crate) async fn state(&self) -> anyhow::Result<State> {
-        let mut reader = Reader::new(&self.repository, self.manifest().state.iter().collect());
-        reader.next::<State>().await?.context("the backup has no shards")
+        match &self.tail {
+            Some(tail) => Ok(tail.state.clone()),
+            None => self.manifest().read_state(&self.repository).await,
+        }
     }
 
     /// Returns the configuration files, which a backup stores only if they have changed.
@@ -509,6 +539,9 @@ impl Backup {
     /// # Errors
     /// Fails if the repository cannot be read.
     pub async fn settings(&self) -> anyhow::Result<Settings> {
+        if let Some(settings) = self.tail.as_ref().and_then(|tail| tail.settings.clone()) {
+            return Ok(settings);
+        }
         let newest = self.chain.iter().rev().find_map(|manifest| manifest.settings.first());
         let mut reader = Reader::new(&self.repository, newest.into_iter().collect());
         Ok(reader.next::<Settings>().await?.unwrap_or_default())

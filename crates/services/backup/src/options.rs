@@ -1,6 +1,6 @@
 //! The options of a backup and of a restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -24,22 +24,19 @@ pub struct CreateOptions {
     pub copy: u64,
     /// The other copies of its data directory on this machine, by their `directory`.
     pub copies: BTreeMap<String, PathBuf>,
+    /// The keys of those `copies` in which a mesh is running.
+    #[serde(default)]
+    pub running_copies: BTreeSet<String>,
     /// Whether the store is a stopped copy, whose original may have run since.
     pub is_snapshot: bool,
     /// See [`Manifest::was_stopped`](crate::Manifest::was_stopped).
     pub is_stopped: bool,
-    /// Whether to avoid reading the manifests of older chains. Such a backup expires no decisions,
-    /// so the caller must also make ordinary ones.
     #[serde(default)]
     pub is_routine: bool,
     /// The newest backup of a copy of this mesh whose changes are abandoned. The destination is then
     /// taken over from that copy.
     #[serde(default)]
     pub supersede: Option<String>,
-    /// A shell command that takes a snapshot of the database. The backup then has neither rows nor
-    /// files. It cannot be set through the control API.
-    #[serde(skip)]
-    pub snapshot_command: Option<String>,
 }
 
 #[derive(Debug, Default)]

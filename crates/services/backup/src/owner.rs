@@ -110,7 +110,7 @@ async fn newest_id(repository: &Repository) -> anyhow::Result<String> {
     Ok(repository.get(LATEST).await?.unwrap_or_default().escape_ascii().to_string())
 }
 
-/// Fails if the zone was restored from a stopped server that has made a backup since. A takeover
+/// Fails if the zone was restored from a stopped server that has run again since. A takeover
 /// would lock out the only copy with the later changes. The restore of a running server's backup
 /// has already warned of that loss.
 async fn check_move(
@@ -118,39 +118,31 @@ async fn check_move(
     repository: &Repository,
     supersede: Option<&str>,
 ) -> anyhow::Result<()> {
-    let mut manifests = manifest::all(repository).await?;
-    let Some(newest) = manifests.pop() else { return Ok(()) };
+    let manifests = manifest::all(repository).await?;
+    let Some(newest) = manifests.last() else { return Ok(()) };
     let id = newest.id.as_str();
-    if supersede == Some(id) {
+    if supersede == Some(id) || is_restored_whole(zone, repository, newest).await? {
         return Ok(());
     }
-    manifests.retain(|it| it.was_stopped && it.writer == newest.writer);
-    for earlier in &manifests {
+    for earlier in manifests.iter().filter(|it| it.writer == newest.writer) {
         ensure!(
-            !status::is_restored_from(zone, &earlier.id).await?,
-            "the old server has made backup {id} after the one that was restored here, so its \
+            !status::origin(zone, &earlier.id).await?.is_some_and(|origin| origin.was_stopped),
+            "the old server has run again after the state that was restored here, so its \
              destination was not taken over. Stop it and repeat the move into an empty target, or \
-             pass `--supersede {id}` to abandon its later changes"
+             pass `--supersede {id}` to `hearth backup create` to abandon its later changes"
         );
     }
     Ok(())
 }
 
-/// Returns whether the zone wrote the newest backup and holds the claim, and no other mesh has
-/// written since. The older manifests were checked before that backup.
-pub(crate) async fn is_unchanged_since(
+/// Returns whether the zone was restored from a backup and all shipments that follow it.
+async fn is_restored_whole(
     zone: &ZoneAccess,
     repository: &Repository,
-    newest: &Manifest,
+    manifest: &Manifest,
 ) -> anyhow::Result<bool> {
-    let identity = identity(zone).await?;
-    let claim = repository.claim().await?;
-    // The IDs of one second are in random order.
-    let second = newest.id.split_once('-').unwrap_or_default().0;
-    let recent = manifest::since(repository, second).await?;
-    Ok(newest.writer == identity
-        && claim.is_some_and(|claim| claim.owner == identity)
-        && recent.iter().all(|manifest| manifest.writer == identity))
+    let Some(origin) = status::origin(zone, &manifest.id).await? else { return Ok(false) };
+    Ok(manifest.log_start().0.last_number(repository).await? < origin.next_shipment)
 }
 
 /// Returns a warning if the previous owner's newest backup is not the one that was restored here.
@@ -160,16 +152,17 @@ pub(crate) async fn left_behind(
     repository: &Repository,
     identity: Identity,
 ) -> anyhow::Result<Option<String>> {
-    if identity.era == Era(0) {
+    // Only a restore gives the zone and its identity the same era.
+    if identity.era == Era(0) || identity.era != zone.era().await? {
         return Ok(None);
     }
     let newest = manifest::all(repository).await?.pop().filter(|it| it.writer != identity);
-    let Some(Manifest { id, .. }) = newest else { return Ok(None) };
-    let is_restored = status::is_restored_from(zone, &id).await?;
+    let Some(newest) = newest else { return Ok(None) };
+    let (id, is_restored) = (&newest.id, is_restored_whole(zone, repository, &newest).await?);
     Ok((!is_restored).then(|| {
         format!(
-            "this mesh was not restored from {id}, the last backup of the mesh that it replaces, \
-             and may lack changes of that one. Make sure that the old mesh is stopped"
+            "this mesh was not restored from the last state of the mesh that it replaces, which \
+             follows backup {id}, and may lack changes of that one. Make sure that the old mesh is stopped"
         )
     }))
 }
@@ -182,6 +175,16 @@ pub(crate) async fn confirm(repository: &Repository, identity: Identity) -> anyh
         repository.describe("")
     );
     Ok(())
+}
+
+/// Makes the zone a later incarnation than those up to an era.
+pub(crate) async fn start_successor(
+    zone: &ZoneAccess,
+    lineage: u64,
+    era: Era,
+) -> anyhow::Result<()> {
+    ensure!(era < Era::MAX, "the destination has had too many owners: choose a new one");
+    Ok(start_incarnation(zone, lineage, Era(era.0 + 1)).await?)
 }
 
 /// Gives the zone a new identity, unless it has one in this era.

@@ -46,7 +46,7 @@ fn header(body: &[u8]) -> String {
 }
 
 /// Returns the position up to which the rows reflect each shard's log.
-pub(crate) async fn projected_marks(zone: &ZoneAccess) -> anyhow::Result<Vec<(ShardId, Position)>> {
+async fn projected_marks(zone: &ZoneAccess) -> anyhow::Result<Vec<(ShardId, Position)>> {
     let shards = zone.shards();
     let reads = stream::iter(&shards).map(|shard| cut::projected(&zone.raw, *shard, zone.region));
     let marks: Vec<Position> = reads.buffered(CONCURRENT_SHARDS_MAX).try_collect().await?;

@@ -6,9 +6,10 @@ use std::time::Duration;
 use compliance::clock::{Clock, Jump};
 use serde::{Deserialize, Serialize};
 
+use crate::log;
 use crate::manifest::{self, Backup, Manifest};
 use crate::progress::UNFINISHED_AGE_MAX;
-use crate::repository::Repository;
+use crate::repository::{BACKUPS, Repository};
 use crate::segment::Check;
 
 /// The object that holds [`Ages::seen_ms`].
@@ -111,8 +112,8 @@ pub async fn has_expired(
     Ok(has_new || ids.iter().any(|id| ages.of(id) >= Some(keep)))
 }
 
-/// Deletes the chains whose full backup is older than `keep`, and the remains of interrupted
-/// backups. The chain of the newest backup is always kept.
+/// Deletes the chains whose full backup is older than `keep`, the shipped log before the others, and
+/// the remains of interrupted backups. The chain of the newest backup is always kept.
 ///
 /// # Errors
 /// Fails without deleting anything if a part of the newest backup is missing, or any backup has
@@ -157,7 +158,9 @@ pub async fn prune(
             deleted.push(id);
         }
     }
-    repository.destroy_deleted_backups().await?;
+    repository.destroy_deleted(BACKUPS).await?;
+    let oldest = kept.iter().map(|it| it.log_start()).fold(newest.manifest().log_start(), Ord::min);
+    Box::pin(log::prune(repository, oldest.0, oldest.1)).await?;
     // This follows the deletions, because the destination may have been full.
     if has_new {
         repository.put(SEEN, serde_json::to_vec(&ages.seen_ms)?.into()).await?;

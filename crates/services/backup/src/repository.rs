@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `ZONE/backups/ID/STREAM-N` | a segment of a backup |
 //! | `ZONE/backups/ID/manifest` | the checksums of the segments, written after them |
+//! | `ZONE/log/` | the [shipped log](crate::log) |
 //! | `ZONE/latest` | the id of the newest backup, so that its loss is noticed |
 //! | `ZONE/progress` | the checkpoint of an unfinished full backup |
 //! | `ZONE/owners/N` | a claim; the newest names the mesh that may write here |
@@ -166,6 +167,10 @@ impl Repository {
         })
     }
 
+    pub(crate) fn is_folder(&self) -> bool {
+        self.url.starts_with("file://")
+    }
+
     fn path(&self, key: &str) -> anyhow::Result<Path> {
         Ok(Path::parse(format!("{}/{key}", self.prefix))?)
     }
@@ -209,9 +214,14 @@ impl Repository {
 
     /// Returns the keys of all objects under a directory, including its name.
     pub(crate) async fn list(&self, dir: &str) -> anyhow::Result<Vec<String>> {
+        Ok(self.list_sizes(dir).await?.into_iter().map(|(key, _)| key).collect())
+    }
+
+    /// Like [`Repository::list`], with the size of each object.
+    pub(crate) async fn list_sizes(&self, dir: &str) -> anyhow::Result<Vec<(String, u64)>> {
         let skipped = self.prefix.as_ref().len() + 1;
         let objects = self.storage.objects.list(Some(&self.path(dir)?));
-        let keys = objects.map_ok(|object| String::from(object.location).split_off(skipped));
+        let keys = objects.map_ok(|it| (String::from(it.location).split_off(skipped), it.size));
         Ok(keys.try_collect::<Vec<_>>().await?)
     }
 
@@ -238,16 +248,36 @@ impl Repository {
     }
 
     pub(crate) async fn delete_backup(&self, id: &str) -> anyhow::Result<()> {
-        let dir = format!("{BACKUPS}/{id}");
-        let deleted = self.storage.delete_under(&self.path(&dir)?).await;
-        deleted.with_context(|| format!("cannot delete {}", self.describe(&dir)))
+        self.delete_under(&format!("{BACKUPS}/{id}")).await
     }
 
-    /// Deletes the versions that a bucket keeps of deleted backups.
-    pub(crate) async fn destroy_deleted_backups(&self) -> anyhow::Result<()> {
-        let destroyed = self.storage.destroy_earlier_versions(&self.path(BACKUPS)?).await;
-        destroyed.with_context(|| format!("cannot delete versions in {}", self.describe(BACKUPS)))
+    pub(crate) async fn delete_under(&self, dir: &str) -> anyhow::Result<()> {
+        let deleted = self.storage.delete_under(&self.path(dir)?).await;
+        deleted.with_context(|| format!("cannot delete {}", self.describe(dir)))
     }
+
+    /// Deletes the versions that a bucket keeps of the deleted objects in a directory.
+    pub(crate) async fn destroy_deleted(&self, dir: &str) -> anyhow::Result<()> {
+        let destroyed = self.storage.destroy_earlier_versions(&self.path(dir)?).await;
+        destroyed.with_context(|| format!("cannot delete versions in {}", self.describe(dir)))
+    }
+}
+
+/// Shortens the errors of buckets, each of which repeats its causes.
+#[must_use]
+pub fn concise(error: anyhow::Error) -> anyhow::Error {
+    const METADATA_SERVICE: &str = "169.254.169.254";
+    const NO_CREDENTIALS: &str = "the environment has no credentials for a bucket";
+    let mut text = error.to_string();
+    for cause in error.chain().map(|cause| cause.to_string()) {
+        if !text.contains(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    if text.contains(METADATA_SERVICE) && !text.contains(NO_CREDENTIALS) {
+        return anyhow!("{NO_CREDENTIALS}, and no instance role is available: {text}");
+    }
+    anyhow!(text)
 }
 
 /// Converts a missing object to `None`.

@@ -8,11 +8,12 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use wire::Durability;
 
 use crate::decisions::{Later, Skip};
+use crate::inventory::Inventory;
 use crate::manifest::{Backup, State};
 use crate::options::RestoreOptions;
 use crate::status::{self, Phase};
 use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess};
-use crate::{files, fork, inventory, logs, rows};
+use crate::{files, fork, logs, rows};
 
 /// For each restored zone, the numbers of the later decisions that its nodes will repeat.
 pub type Repeated = BTreeMap<String, Later>;
@@ -131,9 +132,11 @@ async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Resu
         Box::pin(snapshot.ensure_loaded(&*unlocked, &backup.chain[0].id)).await?;
     }
     let has_hashed_keys = Box::pin(rows::import(zone, backup)).await?;
-    logs::replay(zone, &unlocked, backup, &state.shards).await?;
-    let headers = inventory::headers(backup).await?;
-    files::restore(backup, &zone.places, &headers).await?;
+    let mut inventory = Box::pin(Inventory::of(backup, &zone.zone)).await?;
+    let earlier = inventory.keys();
+    Box::pin(logs::replay(zone, &unlocked, backup, &state.shards, &mut inventory)).await?;
+    Box::pin(files::restore(backup, &zone.places, &inventory, &earlier)).await?;
+    status::record_origin(zone, backup).await?;
     let revision = compliance::cold::revision(&zone.raw, &zone.zone);
     revision.raise_to(backup.manifest().cold_revision).await?;
     if has_hashed_keys {

@@ -65,7 +65,11 @@ pub(crate) struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(repository: &'a Repository, backup: &str, stream: &str) -> Self {
-        let prefix = format!("{BACKUPS}/{backup}/{stream}");
+        Self::at(repository, format!("{BACKUPS}/{backup}/{stream}"))
+    }
+
+    /// Numbers its segments after a prefix.
+    pub(crate) fn at(repository: &'a Repository, prefix: String) -> Self {
         Self { repository, prefix, buffer: Vec::new(), segments: Vec::new() }
     }
 
@@ -110,12 +114,13 @@ impl<'a> Writer<'a> {
 
 pub(crate) struct Reader<'a> {
     repository: &'a Repository,
-    segments: std::vec::IntoIter<&'a Segment>,
+    segments: std::vec::IntoIter<Segment>,
     rest: Bytes,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(repository: &'a Repository, segments: Vec<&'a Segment>) -> Self {
+    pub(crate) fn new(repository: &'a Repository, segments: Vec<&Segment>) -> Self {
+        let segments: Vec<Segment> = segments.into_iter().cloned().collect();
         Self { repository, segments: segments.into_iter(), rest: Bytes::new() }
     }
 

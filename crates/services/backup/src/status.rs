@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use compliance::backup_owner::status_shard;
-use store::{Mark, Store, StoreError};
-use tasks::clock::unix_ms;
+use compliance::backup_state::LAST_BACKUP;
+use store::{Mark, Store, StoreError, shipping};
+use tasks::clock::{unix_ms, unix_time};
 use topology::world::Zone;
 use wire::{Epoch, Position, Slot};
 
@@ -17,8 +18,6 @@ use crate::segment::checksum;
 use crate::zone::{ZoneAccess, retry};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// Its slot is the time of the last complete backup, in seconds since the Unix epoch.
-const LAST_BACKUP: &str = "last-backup";
 /// Its epoch is the [`Phase`], and its slot identifies the backup.
 const RESTORE: &str = "restore";
 /// A time in milliseconds does not fit in a slot on CQL, so the epoch holds its high bits.
@@ -47,7 +46,7 @@ async fn read_any(store: &dyn Store, zone: &Zone, name: &str) -> Result<Position
     }
 }
 
-fn set_gauge(zone: &Zone, seconds: u64) {
+pub(crate) fn set_gauge(zone: &Zone, seconds: u64) {
     metrics::gauge!("hearth_backup_last_success_timestamp_seconds", "zone" => zone.name.clone())
         .set(seconds as f64);
 }
@@ -73,11 +72,41 @@ pub(crate) async fn record_backup(zone: &ZoneAccess, backup: &Backup) -> Result<
     let at = |n| Position { epoch: Epoch(0), slot: Slot(n) };
     write(&*zone.raw, &zone.zone, &backup.chain[0].id, at(length)).await?;
     if backup.manifest().missing.is_empty() {
-        // A mark never falls, and a future date would silence the alert for old backups.
-        let last = retry(|| read(&*zone.raw, &zone.zone, LAST_BACKUP)).await?;
-        let epoch = Epoch(last.epoch.0 + u64::from(last.slot.0 > seconds));
-        write(&*zone.raw, &zone.zone, LAST_BACKUP, Position { epoch, slot: Slot(seconds) }).await?;
-        set_gauge(&zone.zone, seconds);
+        record_success(zone, seconds).await?;
+    }
+    Ok(())
+}
+
+async fn record_success(zone: &ZoneAccess, seconds: u64) -> Result<(), StoreError> {
+    // A mark never falls, and a future date would silence the alert for old backups.
+    let last = retry(|| read(&*zone.raw, &zone.zone, LAST_BACKUP)).await?;
+    let epoch = Epoch(last.epoch.0 + u64::from(last.slot.0 > seconds));
+    write(&*zone.raw, &zone.zone, LAST_BACKUP, Position { epoch, slot: Slot(seconds) }).await?;
+    set_gauge(&zone.zone, seconds);
+    Ok(())
+}
+
+/// Records that the running backup has caught up, and until when a restore would be complete.
+pub(crate) async fn record_shipped(
+    zone: &ZoneAccess,
+    complete_ms: Option<u64>,
+) -> Result<(), StoreError> {
+    hold_logs(&*zone.raw, &zone.zone, (unix_time() + shipping::HOLD).as_secs()).await?;
+    let Some(complete_ms) = complete_ms else { return Ok(()) };
+    record_success(zone, complete_ms / 1_000).await
+}
+
+/// Tells trimming and purges not to wait for a backup that has been turned off.
+///
+/// # Errors
+/// Fails if the store is unavailable.
+pub async fn release_logs(store: &dyn Store, zone: &Zone) -> Result<(), StoreError> {
+    hold_logs(store, zone, 0).await
+}
+
+async fn hold_logs(store: &dyn Store, zone: &Zone, until_s: u64) -> Result<(), StoreError> {
+    for home in zone.regions.iter().chain(&zone.retired) {
+        shipping::set_deadline(store, zone.id, *home, until_s).await?;
     }
     Ok(())
 }
@@ -138,13 +167,28 @@ pub async fn ensure_restored(store: &dyn Store, zone: &Zone) -> anyhow::Result<(
     Ok(())
 }
 
-fn restore_mark(backup_id: &str, phase: Phase) -> Position {
-    let hash = u64::from_str_radix(&checksum(backup_id.as_bytes())[..10], 16);
+fn restore_mark(point: &str, phase: Phase) -> Position {
+    let hash = u64::from_str_radix(&checksum(point.as_bytes())[..10], 16);
     Position { epoch: Epoch(phase as u64), slot: Slot(hash.expect("a checksum is hexadecimal")) }
 }
 
-pub(crate) async fn is_restored_from(zone: &ZoneAccess, id: &str) -> Result<bool, StoreError> {
-    Ok(read(&*zone.raw, &zone.zone, RESTORE).await? == restore_mark(id, Phase::Finished))
+/// The end of the state that a zone was restored from.
+pub(crate) struct Origin {
+    pub(crate) was_stopped: bool,
+    pub(crate) next_shipment: u64,
+}
+
+/// Returns `None` unless the zone was restored from this backup.
+pub(crate) async fn origin(zone: &ZoneAccess, id: &str) -> Result<Option<Origin>, StoreError> {
+    let at = read(&*zone.raw, &zone.zone, &format!("{id}-restored")).await?;
+    Ok((at.slot.0 > 0).then_some(Origin { was_stopped: at.epoch.0 > 0, next_shipment: at.slot.0 }))
+}
+
+pub(crate) async fn record_origin(zone: &ZoneAccess, backup: &Backup) -> Result<(), StoreError> {
+    let manifest = backup.manifest();
+    let next = backup.tail.as_ref().map_or(manifest.log_start().1, |tail| tail.numbers.end);
+    let at = Position { epoch: Epoch(manifest.was_stopped.into()), slot: Slot(next) };
+    write(&*zone.raw, &zone.zone, &format!("{}-restored", manifest.id), at).await
 }
 
 /// Returns whether a restore has begun to write to the zone.
@@ -163,7 +207,7 @@ pub(crate) async fn restore_phase(
     let mark = read(&*zone.raw, &zone.zone, RESTORE).await?;
     let phase = [Phase::Started, Phase::Finished]
         .into_iter()
-        .find(|it| restore_mark(&backup.manifest().id, *it) == mark);
+        .find(|it| restore_mark(&backup.point(), *it) == mark);
     ensure!(
         phase.is_some() || mark == Position::default(),
         "zone {} is not empty: it holds data from another backup",
@@ -179,7 +223,7 @@ pub(crate) async fn set_restore_phase(
 ) -> Result<(), StoreError> {
     for &region in &zone.zone.regions {
         let replica = zone.raw.local().at(region);
-        write(&*replica, &zone.zone, RESTORE, restore_mark(&backup.manifest().id, phase)).await?;
+        write(&*replica, &zone.zone, RESTORE, restore_mark(&backup.point(), phase)).await?;
     }
     Ok(())
 }

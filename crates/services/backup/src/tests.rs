@@ -3,7 +3,7 @@
 mod owners;
 mod races;
 mod resumption;
-mod routine;
+mod shipping;
 
 use std::fs;
 use std::path::PathBuf;

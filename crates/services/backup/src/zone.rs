@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conversation::log::{LogFrame, LogRow};
+use encryption::ZoneKeys;
 use kms::Kms;
 use objects::{Path, Storage};
 use store::{Bulk, Store, StoreError};
@@ -49,6 +51,11 @@ impl ZoneAccess {
         Ok(retry(|| store::restore::last(&*self.raw, self.zone.id)).await?.era)
     }
 
+    /// Returns the wrapped data keys of an encrypted zone.
+    pub(crate) async fn key_record(&self) -> Result<Option<Vec<u8>>, StoreError> {
+        if self.zone.is_encrypted { self.raw.key_record(self.zone.id).await } else { Ok(None) }
+    }
+
     /// Returns the [revision](cold_history::catalogue::Revision) of the zone's cold history.
     pub(crate) async fn cold_revision(&self) -> Result<u64, StoreError> {
         let revision = compliance::cold::revision(&self.raw, &self.zone);
@@ -71,6 +78,24 @@ impl ZoneAccess {
         world.zones.retain(|zone| zone.id == self.zone.id);
         Ok(Box::pin(kms::unlock(self.raw.clone(), &world, self.region, &self.kms)).await?)
     }
+}
+
+/// Decodes log rows in their stored form.
+pub(crate) async fn decode_frames(
+    keys: Option<&ZoneKeys>,
+    shard: ShardId,
+    rows: &[LogRow],
+) -> anyhow::Result<Vec<LogFrame>> {
+    let mut rows = rows.to_vec();
+    if let Some(keys) = keys {
+        Box::pin(store::decrypt_frames(keys, shard, &mut rows)).await?;
+    }
+    Ok(rows.iter().map(LogFrame::from_row).collect::<Result<Vec<_>, _>>()?)
+}
+
+pub(crate) fn unreplicated_warning(world: &World, region: RegionId) -> String {
+    let name = world.region_name(region);
+    format!("single-region changes that {name} has not replicated yet are not included")
 }
 
 /// Retries an idempotent request, so that a brief outage does not end hours of copying.

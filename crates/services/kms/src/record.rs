@@ -10,7 +10,7 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use conversation::shard::Cas;
 use data_encoding::BASE64;
-use encryption::{DataKey, KeySource};
+use encryption::{DataKey, KeySource, ZoneKeys};
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use store::{Store, StoreError};
@@ -100,6 +100,12 @@ impl KeyStore {
         self.replace(stored, record).await
     }
 
+    /// Unwraps a record in its stored form, such as that of a backup.
+    pub async fn unlock_record(self, stored: &[u8]) -> Result<ZoneKeys, KeyError> {
+        let keys = self.unwrap_after(&self.parse(stored)?, 0).await?;
+        Ok(ZoneKeys::new(&keys, Box::new(self)))
+    }
+
     pub(crate) async fn load_or_create(&self, world: &World) -> Result<Vec<DataKey>, KeyError> {
         // The local replica lets a node start while the zone has no majority. It may be outdated.
         let mut failed = None;
@@ -148,9 +154,14 @@ impl KeyStore {
     async fn read(&self, store: &dyn Store) -> Result<(Vec<u8>, KeyRecord), KeyError> {
         let stored = self.in_store(store.key_record(self.zone.id).await)?;
         let stored = stored.ok_or_else(|| self.rejected("it has no key yet: start a core"))?;
-        let record = serde_json::from_slice(&stored).ok();
+        let record = self.parse(&stored)?;
+        Ok((stored, record))
+    }
+
+    fn parse(&self, stored: &[u8]) -> Result<KeyRecord, KeyError> {
+        let record = serde_json::from_slice(stored).ok();
         let record = record.filter(|record: &KeyRecord| !record.keys.is_empty());
-        Ok((stored, record.ok_or_else(|| self.rejected("its key record is malformed"))?))
+        record.ok_or_else(|| self.rejected("its key record is malformed"))
     }
 
     async fn replace(&self, stored: Vec<u8>, record: KeyRecord) -> Result<KeyRecord, KeyError> {

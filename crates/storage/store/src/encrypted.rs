@@ -34,6 +34,23 @@ pub fn encrypted(store: Arc<dyn Store>, keyring: Keyring) -> Arc<dyn Store> {
     }
 }
 
+/// Decrypts log rows that were read beneath this layer.
+///
+/// # Errors
+/// Fails if a frame is damaged, or its key version is unknown.
+pub async fn decrypt_frames(
+    keys: &ZoneKeys,
+    shard: ShardId,
+    rows: &mut [LogRow],
+) -> Result<(), DecryptError> {
+    let mut decryptor = Decryptor::new(keys);
+    for row in rows {
+        let frame = decryptor.decrypt(&log_key(shard, row.at), &row.frame).await?;
+        row.frame = frame.into();
+    }
+    Ok(())
+}
+
 struct Encrypted {
     below: Arc<dyn Store>,
     rows: Arc<EncryptedRows>,
@@ -84,11 +101,8 @@ impl Layer for Encrypted {
     ) -> Result<Vec<LogRow>, StoreError> {
         let mut rows = self.below.read_log(shard, from, limit).await?;
         let Some(keys) = self.rows.keyring.get(&shard.zone) else { return Ok(rows) };
-        let mut decryptor = Decryptor::new(keys);
-        for row in &mut rows {
-            let frame = decryptor.decrypt(&log_key(shard, row.at), &row.frame).await;
-            row.frame = frame.map_err(|error| self.rows.failed(shard.zone, &error))?.into();
-        }
+        let decrypted = decrypt_frames(keys, shard, &mut rows).await;
+        decrypted.map_err(|error| self.rows.failed(shard.zone, &error))?;
         Ok(rows)
     }
 

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`contract`] | the [`Store`] trait and the guarantees of every implementation |
 //! | [`votes`] | the operations by which a region votes, built on the contract |
+//! | [`shipping`] | makes trimming and purges wait for the running backup |
 //! | [`layer`] | store middleware, for encryption, tests and the simulator |
 //! | [`encrypted()`] | the layer that encrypts frames and row values at rest |
 //! | [`metered()`] | counts and times every operation |
@@ -23,6 +24,7 @@ pub mod contract;
 pub mod embedded;
 pub mod layer;
 pub mod restore;
+pub mod shipping;
 pub mod simulated;
 pub mod votes;
 
@@ -45,7 +47,7 @@ pub use contract::{
     ConversationRef, CoreKey, Followers, Heads, InboxLine, Leases, Log, Mark, Marks, Projections,
     ReactionKey, ReactorPage, ScanPage, Store, StoreError, WriteKind,
 };
-pub use encrypted::encrypted;
+pub use encrypted::{decrypt_frames, encrypted};
 pub use hashed_keys::recover_key;
 pub use layer::{Layer, Layered, Operation};
 pub use metered::metered;

@@ -25,9 +25,9 @@ use super::{copies, witnesses};
 use crate::backup_zone::{self, BackupRequest, Folders, Purpose};
 use crate::founding;
 use crate::founding::directory::LoadedWorld;
+pub(crate) use crate::node_process::backups::WORLD;
 use crate::services::Services;
 
-pub(crate) const WORLD: &str = "world.toml";
 const KMS: &str = "kms.toml";
 pub(super) const DEV_KEY: &str = "keys/dev.pem";
 pub(crate) const STREAM_KEY: &str = "keys/stream.pem";

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use conversation::shard::Starts;
 use service::log_end;
-use store::{Mark, SettledLog, Store, StoreError};
+use store::{Mark, SettledLog, Store, StoreError, shipping};
+use tasks::clock::unix_ms;
 use tokio::time::{Instant, sleep, sleep_until};
 use wire::{Durability, Position, RegionId, ShardId, Slot};
 
@@ -86,7 +87,15 @@ impl Logs {
         }
         for (name, at) in serving.cursors(shard).await.map_err(failed)? {
             let service = name.split('-').next().unwrap_or_default();
-            let is_awaited = service != HOLDS_CURSORS && !self.stopped.contains(&service);
+            let is_awaited = if service == shipping::CURSOR {
+                matches!(keep, Keep::Nothing)
+                    && shipping::held_from(&*serving, shard, unix_ms())
+                        .await
+                        .map_err(failed)?
+                        .is_some()
+            } else {
+                service != HOLDS_CURSORS && !self.stopped.contains(&service)
+            };
             if is_awaited && log.starts.bound(at) < log.end.slot {
                 return Err(blocked_by(region)(format!("the consumer {name} is behind")));
             }
@@ -192,6 +201,23 @@ mod tests {
                 expected,
                 "{behind:?}"
             );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_purge_waits_for_the_backup_only_until_its_deadline() {
+        let (now, hold) = (unix_ms() / 1_000, shipping::HOLD.as_secs());
+        let (waits, trims) = ((Some(1), 10), (None, 0));
+        for (deadline, expected) in
+            [(now + hold, waits), (now - 1, trims), (0, trims), (now + 100 * hold, trims)]
+        {
+            let logs = ten_frames(&Mark::Consumer(shipping::CURSOR.into())).await;
+            for seconds in [now + hold, deadline] {
+                shipping::set_deadline(&*logs.store, SHARD.zone, SHARD.home, seconds)
+                    .await
+                    .unwrap();
+            }
+            assert_eq!(trim(&logs, Keep::Nothing).await, expected, "{deadline}");
         }
     }
 
