@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::{join_all, select_all};
+use hearth_stories::backups::Backups;
 use hearth_stories::mesh::{Mesh, assert_fails, small_world};
 use hearth_stories::user::{User, text};
 use hearth_stories::{eventually, markers};
@@ -135,12 +136,10 @@ fn operator_code(mesh: &Mesh, args: &[&str]) -> String {
     link.split_once('=').unwrap().1.to_owned()
 }
 
-/// Restores a backup, and returns the command's warnings.
-fn restore(mesh: &Mesh, url: &str, target: &Path) -> String {
-    let output =
-        mesh.run(&["backup", "restore", "--from", url, "--data", target.to_str().unwrap()]);
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stderr).unwrap()
+/// Restores a backup that all later changes have followed, and returns the command's report.
+fn restore(mesh: &Mesh, backups: &Backups, target: &Path) -> String {
+    backups.add(mesh);
+    hearth_stories::process::run_ok(&mut backups.command(mesh, target))
 }
 
 fn sorted((a, b): (u16, u16)) -> [u16; 2] {
@@ -196,16 +195,18 @@ async fn a_restore_warns_if_the_only_admin_registered_after_the_backup() {
     let here = Visitor::at(&mesh, "eu-west");
     assert_eq!(here.register(&operator_code(&mesh, &["setup"]), "root").await, 201);
     let root = here.log_in("root", "laptop").await;
-    let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let url = format!("file://{}", folder.path().display());
-    mesh.run_ok(&["backup", "create", "--to", &url]);
+    let (backups, target) = (Backups::of(&mesh), tempfile::tempdir().unwrap());
 
     let heir = here.join(&root, "heir").await;
     assert_eq!(root.set_roles(&heir, &["tenant_admin"]).await, 200);
     assert_eq!(root.set_roles(&root, &[]).await, 200);
     mesh.kill_9();
-    let warnings = restore(&mesh, &url, target.path());
+    let warnings = restore(&mesh, &backups, target.path());
     assert!(warnings.contains("tenant demo may have no admin account"), "{warnings}");
+    let mesh = Mesh::up_on(target);
+    let here = Visitor::at(&mesh, "eu-west");
+    assert_eq!(here.try_password("heir", PASSWORD).await, 401);
+    assert_eq!(here.register(&operator_code(&mesh, &["setup"]), "heir").await, 201);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -502,10 +503,10 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
     let (phone, lost) = tokio::join!(here.log_in("cat", "phone"), here.log_in("cat", "tablet"));
     let (reset, _) = tokio::join!(root.reset_code(&cat), root.set_roles(&cat, &["tenant_admin"]));
     let ned = here.log_in("ned", "phone").await;
-    let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let url = format!("file://{}", folder.path().display());
-    mesh.run_ok(&["backup", "create", "--to", &url]);
+    let stolen = here.log_in("root", "desk").await;
+    let (backups, target) = (Backups::of(&mesh), tempfile::tempdir().unwrap());
 
+    here.refresh(&here.refresh(&stolen).await).await;
     assert_eq!(root.deactivate(&ned, true).await, 200);
     cat.user.delete("/v1/devices/tablet").await;
     let statuses = tokio::join!(
@@ -517,13 +518,14 @@ async fn a_restore_keeps_logins_and_repeats_decisions(
     assert_eq!(statuses, (200, 204, 204, 201));
     let root = here.refresh(root).await;
     mesh.kill_9();
-    let warnings = restore(&mesh, &url, target.path());
+    let warnings = restore(&mesh, &backups, target.path());
     assert!(!warnings.contains("no admin account"), "{warnings}");
 
     let mesh = Mesh::up_on(target);
     let here = Visitor::at(&mesh, "us-east");
     let (root, cat) = tokio::join!(here.refresh(&root), here.refresh(&cat));
     here.assert_ended(&kiosk).await;
+    assert_eq!(here.0.status("POST", "/v1/login/refresh", stolen.body()).await, 401);
     assert_eq!(root.user.get(&format!("/v1/users/{}", ned.id)).await["deactivated"], true);
     let refused = here.0.request("POST", "/v1/login/refresh", phone.body()).await;
     assert_eq!(refused.body["detail"], "this login has ended; sign in again", "it keeps its keys");

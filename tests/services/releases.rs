@@ -9,10 +9,10 @@ use std::process::Command;
 
 use hearth_stories::e2ee::Offline;
 use hearth_stories::files::copy_contents;
-use hearth_stories::mesh::{Mesh, hearth};
+use hearth_stories::mesh::{Mesh, hearth, released_hearth};
 use hearth_stories::process::run_ok;
 use hearth_stories::user::User;
-use hearth_stories::{erasure, eventually, http};
+use hearth_stories::{erasure, eventually, http, markers};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -187,6 +187,40 @@ async fn the_backup_of_every_release_is_restored() {
     for archive in archives() {
         Box::pin(restore_backup(&archive)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: upgrade"]
+async fn the_decisions_that_the_last_release_has_mirrored_are_repeated() {
+    let release = released_hearth();
+    let (mut mesh, backups) = (Mesh::up_with_program(&release), tempfile::tempdir().unwrap());
+    let run =
+        |args: &[&str]| run_ok(Command::new(&release).args(args).env("HEARTH_DATA", mesh.dir()));
+    let user = |name, role| {
+        let token = run(&["token", "--user", name, "--role", role]);
+        User::with_token(mesh.edge("eu-west"), token.trim().to_owned())
+    };
+    let (root, spammer) = (user("root", "moderator"), user("spammer", "moderator"));
+    let group = root.group(&["spammer"]).await;
+    let (link, secret) = (root.invite(&group).await, root.send(&group, "secret").await);
+    let url = backups.path().to_str().unwrap();
+    run(&["backup", "create", "--to", url]);
+    root.unsend(&group, secret).await;
+    root.request_ok("PUT", "/v1/moderation/suspensions/spammer", json!({"reason": "spam"})).await;
+    root.request_ok("PUT", &format!("/v1/groups/{group}/bans/troll"), json!({"kind": "ban"})).await;
+    let spares = backups.path().join("global/spares");
+    eventually("the mirrored ban", || async { markers::find(&spares, &["restrict"]).pop_first() })
+        .await;
+
+    mesh.stop();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", url]);
+    mesh.start();
+    assert_eq!(root.message(&group, secret).await["deleted"], true);
+    assert_eq!(spammer.code("GET", "/v1/inbox", Value::Null).await, "forbidden");
+    let troll = User::new(&mesh, "eu-west", "demo", "troll");
+    eventually("the ban", || async { (troll.join(&link).await == "forbidden").then_some(()) })
+        .await;
 }
 
 /// Keeps the archive at `HEARTH_RELEASE_ARCHIVE`, if that is set.

@@ -12,6 +12,7 @@
 //! - [`cut`] kills a process between two file system modifications.
 //! - [`markers`] searches a data directory for values that should have been purged.
 //! - [`erasure`] fills an account with markers and erases it.
+//! - [`backups`] restores a backup that later changes have followed.
 //! - [`media`] is a raw client for the media routes.
 //! - [`check`] is an application's endpoint for send checks and webhooks.
 //! - [`push`] runs push receivers and collects their notifications.
@@ -28,6 +29,7 @@
 )]
 
 pub mod app;
+pub mod backups;
 mod chat_logs;
 pub mod check;
 pub mod cut;

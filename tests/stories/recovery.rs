@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::io::Read as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use conversation::projection::Kind;
+use hearth_stories::backups::Backups;
 use hearth_stories::files::replace;
 use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world, with_encryption};
 use hearth_stories::user::User;
@@ -268,54 +269,45 @@ async fn a_rollback_restarts_the_grace_periods_once_and_repeats_a_kept_cancellat
     assert_eq!(admin.get("/v1/retention").await["keep_s"], 500);
 }
 
-/// Waits until a ledger or its mirror has a decision whose entry contains this word.
-async fn until_recorded(ledger: &Path, word: &str) {
-    // A file has another name until it is synced, and a kill would discard it.
-    let is_complete = |file: &PathBuf| file.extension().is_some_and(|it| it == "entry");
-    let is_recorded =
-        || async { markers::find(ledger, &[word]).into_values().flatten().find(is_complete) };
-    eventually("the decision to be recorded", is_recorded).await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollback_repeats_later_deletions_bans_and_revocations_or_is_refused() {
-    let (mut mesh, _log) = up();
+async fn an_older_copy_that_lacks_a_deletion_a_ban_or_a_revocation_is_refused() {
+    let mut mesh = Mesh::for_load("one-region");
     let admin = User::with_roles(&mesh, "demo", "keeper", &["tenant_admin"]);
-    let [banned, back] = ["banned", "back"].map(|name| User::new(&mesh, EU, "demo", name));
-    let group = admin.group(&["banned", "back"]).await;
-    let (secret, edited) = (admin.send(&group, "secret").await, admin.send(&group, "typo").await);
+    let group = admin.group(&["banned"]).await;
+    let secret = admin.send(&group, "secret").await;
     let bot = admin.request_ok("POST", "/v1/bots", json!({})).await;
-    // The copy has these decisions, so they must not be repeated.
-    admin.edit(&group, edited, "corrected").await;
-    admin.change_members(&group, json!({"remove": ["back"]})).await;
-    admin.change_members(&group, json!({"add": ["back"]})).await;
-    let [older, kept, partial] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    mesh.kill_9();
-    replace(mesh.dir(), older.path());
-    mesh.start();
-    mesh.run_ok(&["region", "kill", "us-east"]);
-    admin.unsend(&group, secret).await;
-    let ban = format!("/v1/groups/{group}/bans/banned");
-    admin.request_ok("PUT", &ban, json!({"kind": "ban"})).await;
-    let ledger = mesh.dir().join("ap-south/ledger");
-    until_recorded(&ledger, "restrict").await;
-    mesh.run_ok(&["region", "restore", "us-east"]);
-    admin.delete(&format!("/v1/bots/{}", bot["user_id"].as_str().unwrap())).await;
-    mesh.stop();
-    replace(&ledger, kept.path());
-    replace(&mesh.dir().join("us-east/ledger"), partial.path());
-
-    replace(older.path(), mesh.dir());
-    assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
-    replace(partial.path(), &ledger);
-    assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
-    replace(kept.path(), &ledger);
-    mesh.start();
-    let messages = history(&back, &group).await;
-    assert_eq!(messages[0]["deleted"], true, "{messages:?}");
-    assert_eq!(messages[1]["body"], "corrected");
-    assert_eq!(banned.try_send(&group).await, "not_a_member");
-    assert_eq!(admin.get("/v1/bots").await["bots"], json!([]));
+    admin.request_ok("PUT", "/v1/retention", json!({"keep_s": 500})).await;
+    let [older, latest] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let marks = external_witness(&mesh).join("decisions.witness");
+    let names = || {
+        let names = fs::read_dir(&marks).unwrap().map(|it| it.unwrap().file_name());
+        names.filter(|name| name.to_string_lossy().contains("log-")).max()
+    };
+    eventually("the first witness", || async { names() }).await;
+    for (method, path, body) in [
+        (
+            "DELETE",
+            format!("/v1/conversations/{group}/messages/{secret}?client_msg_id=d"),
+            json!(null),
+        ),
+        ("PUT", format!("/v1/groups/{group}/bans/banned"), json!({"kind": "ban"})),
+        ("DELETE", format!("/v1/bots/{}", bot["user_id"].as_str().unwrap()), json!(null)),
+        ("POST", "/v1/users/banned/sign-out".to_owned(), json!(null)),
+    ] {
+        mesh.stop();
+        replace(mesh.dir(), older.path());
+        mesh.start();
+        let before = names();
+        admin.request_ok(method, &path, body).await;
+        eventually("a later witness", || async { (names() != before).then_some(()) }).await;
+        mesh.stop();
+        replace(mesh.dir(), latest.path());
+        replace(older.path(), mesh.dir());
+        replace(&latest.path().join(EU).join("ledger"), &mesh.dir().join(EU).join("ledger"));
+        assert_fails(mesh.command(&["up"]), "would undo deletions, bans or revocations").await;
+        replace(latest.path(), mesh.dir());
+        mesh.start();
+    }
 }
 
 /// Returns the directory of a mesh's external witness.
@@ -344,28 +336,11 @@ async fn the_backups_reveal_the_rollback_of_a_whole_machine() {
     replace(&external_witness(&mesh), witness.path());
     mesh.start();
     ann.unsend(&group, secret).await;
-    let zone = backups.path().join(mesh.ready["tenants"][0]["zone"].as_str().unwrap());
-    until_recorded(&zone, "\"delete\"").await;
-    // A current mesh is not behind its own decisions, even if its build did not witness them.
-    mesh.kill_9();
-    mesh.start();
-    mesh.kill_9();
-    _ = fs::remove_file(mesh.dir().join("witnessed-since"));
-    for dir in [mesh.dir(), &mesh.dir().join(EU).join("services"), &external_witness(&mesh)] {
-        fs::remove_dir_all(dir.join("decisions.witness")).unwrap();
-    }
-    mesh.start();
+    mesh.run_ok(&back_up);
 
     roll_back(&mut mesh);
-    let refusal = "it lacks erasures, deletions or other decisions";
-    assert_fails(mesh.command(&["up"]), refusal).await;
-    let backup = fs::read_dir(zone.join("backups")).unwrap().next().unwrap().unwrap().path();
-    fs::remove_file(backup.join("logs-0")).unwrap();
-    assert_fails(mesh.command(&["up"]), refusal).await;
-    fs::remove_dir_all(backup).unwrap();
-    assert_fails(mesh.command(&["up"]), refusal).await;
+    assert_fails(mesh.command(&["up"]), "it lacks changes").await;
     mesh.start_adding(&["--accept-loss", EU]);
-    assert_eq!(history(&ann, &group).await[0]["deleted"], true);
     let next_era = async || wire::Era::of(wire::Epoch(send(&ann, &group, "hello").await.1)).0;
     mesh.kill_9();
     mesh.start();
@@ -379,40 +354,37 @@ async fn the_backups_reveal_the_rollback_of_a_whole_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_owner_without_an_intact_backup_is_compared_from_its_takeover() {
-    let mut first = Mesh::up_with(&["--world", "one-region"]);
-    let admin = User::with_roles(&first, "demo", "keeper", &["tenant_admin"]);
+async fn a_restored_mesh_that_keeps_its_ledger_is_no_other_copy_and_can_be_rolled_back_itself() {
+    let (mut mesh, log) = (Mesh::for_load("one-region"), tempfile::NamedTempFile::new().unwrap());
+    let admin = User::new(&mesh, EU, "demo", "keeper");
     let group = admin.group(&[]).await;
     let secret = admin.send(&group, "secret").await;
-    let [restored, data, witness, backups] = [(); 4].map(|()| tempfile::tempdir().unwrap());
-    let url = backups.path().to_str().unwrap();
-    let zone = backups.path().join(first.ready["tenants"][0]["zone"].as_str().unwrap());
-    first.run_ok(&["backup", "create", "--to", url]);
-    let mut restore = first.command(&["backup", "restore", "--from", url, "--data"]);
-    assert!(restore.arg(restored.path()).status().unwrap().success());
-    admin.edit(&group, secret, "changed only in the first mesh").await;
-    until_recorded(&zone.join("ledger"), "\"edit\"").await;
-    first.kill_9();
+    let [ledger, data, witness] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let backups = Backups::of(&mesh);
+    mesh.kill_9();
+    replace(&mesh.dir().join(EU).join("ledger"), ledger.path());
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    fs::create_dir_all(mesh.dir().join(EU)).unwrap();
+    replace(ledger.path(), &mesh.dir().join(EU).join("ledger"));
+    mesh.run_ok(&["backup", "restore", "--from", backups.url()]);
+    mesh.start_logging_to(log.path());
+    assert!(!fs::read_to_string(log.path()).unwrap().contains("another copy"));
 
-    let mut mesh = Mesh::up_on(restored);
-    mesh.run_ok(&["backup", "create", "--to", url]);
-    let latest = fs::read_to_string(zone.join("latest")).unwrap();
-    fs::write(zone.join("backups").join(latest).join("manifest"), "damaged").unwrap();
+    backups.add(&mesh);
     mesh.kill_9();
     replace(mesh.dir(), data.path());
     replace(&external_witness(&mesh), witness.path());
-    // The edit of the earlier owner is no sign of a rollback.
     mesh.start();
-    User::new(&mesh, EU, "demo", "keeper").unsend(&group, secret).await;
-    until_recorded(&zone.join("ledger"), "\"delete\"").await;
-
+    admin.unsend(&group, secret).await;
+    backups.add(&mesh);
     mesh.kill_9();
     replace(data.path(), mesh.dir());
     replace(witness.path(), &external_witness(&mesh));
-    assert_fails(mesh.command(&["up"]), "it lacks erasures, deletions or other decisions").await;
-    mesh.start_adding(&["--accept-loss", EU]);
-    let keeper = User::new(&mesh, EU, "demo", "keeper");
-    assert_eq!(history(&keeper, &group).await[0]["deleted"], true);
+    assert_fails(mesh.command(&["up"]), "run `hearth backup restore`").await;
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", backups.url()]);
+    mesh.start();
+    assert_eq!(history(&admin, &group).await[0]["deleted"], true);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,6 +5,7 @@ mod clients;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use hearth_stories::backups::Backups;
 use hearth_stories::erasure::{self, group};
 use hearth_stories::files;
 use hearth_stories::mesh::{Mesh, hearth, small_world};
@@ -134,7 +135,7 @@ async fn after_a_restore_erased_users_stay_erased_and_every_client_converges() {
     let mut sensor = drill.mqtt(&bob).await;
     sensor.subscribe(&[(&format!("c/{overtaken}"), 1)]).await;
     sensor.disconnect().await;
-    drill.back_up();
+    let backups = Backups::of(&drill.mesh);
 
     let (gone, direct) = (drill.group("multi-region").await, drill.direct().await);
     drill.send(&[&overtaken, &shorter, &gone, &direct], "lost").await;
@@ -143,7 +144,8 @@ async fn after_a_restore_erased_users_stay_erased_and_every_client_converges() {
     connected.until(&[&before[..], &[(&gone, "lost"), (&direct, "lost")]].concat()).await;
     let (stored, offline) = (connected.store(), Offline::disconnect(&bob).await);
 
-    drill.destroy_and_restore();
+    backups.restore(&mut drill.mesh, "global");
+    drill.mesh.start();
     drill.assert_erased(&eve, &hers).await;
     assert_eq!(drill.direct().await, direct);
     drill.send(&[&overtaken, &unchanged, &direct], "new").await;

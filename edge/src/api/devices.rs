@@ -164,11 +164,6 @@ async fn delete_mqtt_session(
 ) -> Result<(), Refused> {
     let write = table_write(&wire::mqtt::session_key(device.as_str()), None, None);
     let stream = super::people::own_stream(shared, &actor)?;
-    shared.route.call(stream, OwnerRequest::Write(actor.clone(), write)).await?;
-    let write = table_write(wire::mqtt::DELETED_DEVICE_KEY, Some(device.to_string().into()), None);
-    shared.route.call(stream, OwnerRequest::Write(actor.clone(), write)).await?;
-    // Only the log needs the id, and a purge must remove it.
-    let write = table_write(wire::mqtt::DELETED_DEVICE_KEY, None, None);
     shared.route.call(stream, OwnerRequest::Write(actor, write)).await?;
     Ok(())
 }

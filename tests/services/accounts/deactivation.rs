@@ -32,9 +32,7 @@ async fn suspend(root: &Login, user: &Login) {
 async fn a_deactivation_and_a_suspension_are_independent_also_after_a_restore() {
     let (mut mesh, here, root) = start().await;
     let (kim, lee) = (here.join(&root, "kim").await, here.join(&root, "lee").await);
-    let [folder, target] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let url = format!("file://{}", folder.path().display());
-    mesh.run_ok(&["backup", "create", "--to", &url]);
+    let (backups, target) = (Backups::of(&mesh), tempfile::tempdir().unwrap());
 
     suspend(&root, &kim).await;
     assert_eq!(root.deactivate(&kim, true).await, 200);
@@ -57,7 +55,7 @@ async fn a_deactivation_and_a_suspension_are_independent_also_after_a_restore() 
     }
 
     mesh.kill_9();
-    restore(&mesh, &url, target.path());
+    restore(&mesh, &backups, target.path());
     let mesh = Mesh::up_on(target);
     let here = Visitor::at(&mesh, "eu-west");
     let root = here.log_in("root", "laptop").await;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use hearth_stories::backups::Backups;
 use hearth_stories::mesh::{Mesh, load_world};
 use hearth_stories::user::{User, text};
 use hearth_stories::{erasure, eventually, media};
@@ -210,30 +211,19 @@ async fn a_message_with_a_future_date_affects_nothing_after_the_correction() {
 #[ignore = "soak: clocks"]
 async fn logins_work_after_the_restore_of_a_decision_from_the_future() {
     let world = load_world("one-region") + "accounts = true\n";
-    let (mut mesh, folder) = (Mesh::in_world(&world), tempfile::tempdir().unwrap());
-    let url = folder.path().to_str().unwrap();
+    let mut mesh = Mesh::in_world(&world);
     let code = &admin(&mesh).request_ok("POST", "/v1/invitations", json!({})).await["code"];
     let password = "a lantern by the window";
     let account = json!({"code": code, "username": "ann", "password": password});
     admin(&mesh).request_ok("POST", "/v1/accounts", account).await;
-    back_up(&mesh, url);
+    let backups = Backups::of(&mesh);
 
     mesh.restart_with_clock("+1d");
     let root = admin(&mesh);
     let group = root.group(&[]).await;
     root.edit(&group, root.send(&group, "draft").await, "final").await;
-    let mirror = folder.path().join("eu/ledger/decisions.z1/demo");
-    let tomorrow = (unix_ms() + 80_000_000).to_string();
-    eventually("the mirrored edit", || async {
-        let mut names = fs::read_dir(&mirror).ok()?.flatten().map(|it| it.file_name());
-        names.find(|name| *name.to_string_lossy() > *tomorrow)
-    })
-    .await;
     mesh.restart_with_clock("+0");
-    back_up(&mesh, url);
-    mesh.kill_9();
-    fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", url]);
+    backups.restore(&mut mesh, "eu");
     mesh.start();
     let login =
         json!({"tenant": "demo", "username": "ann", "password": password, "device_id": "pc"});
@@ -245,28 +235,20 @@ async fn logins_work_after_the_restore_of_a_decision_from_the_future() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: clocks"]
 async fn a_backup_from_the_future_does_not_bring_back_a_deleted_message() {
-    let (mut mesh, folder) = (Mesh::for_load("one-region"), tempfile::tempdir().unwrap());
-    let url = folder.path().to_str().unwrap();
-    let group = admin(&mesh).group(&[]).await;
-    let seq = admin(&mesh).send(&group, "secret").await;
-    mesh.restart_with_clock("+1d");
-    back_up(&mesh, url);
+    for restored_at in ["+0", "+2d"] {
+        let mut mesh = Mesh::for_load("one-region");
+        let group = admin(&mesh).group(&[]).await;
+        let seq = admin(&mesh).send(&group, "secret").await;
+        mesh.restart_with_clock("+1d");
+        let backups = Backups::of(&mesh);
 
-    mesh.restart_with_clock("+0");
-    admin(&mesh).unsend(&group, seq).await;
-    let mirror = folder.path().join("eu/ledger/decisions.z1/demo");
-    eventually("the mirrored deletion", || async {
-        let mut names = fs::read_dir(&mirror).ok()?.flatten().map(|it| it.file_name());
-        // The name of an unfinished file has a `#`.
-        names.find(|name| !name.to_string_lossy().contains('#'))
-    })
-    .await;
-    mesh.kill_9();
-    fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", url]);
-    mesh.start();
-    let history = admin(&mesh).get(&format!("/v1/conversations/{group}/messages")).await;
-    assert_eq!(history["messages"][0]["deleted"], true);
+        mesh.restart_with_clock("+0");
+        admin(&mesh).unsend(&group, seq).await;
+        mesh.restart_with_clock(restored_at);
+        backups.restore(&mut mesh, "eu");
+        mesh.start();
+        assert_eq!(admin(&mesh).message(&group, seq).await["deleted"], true);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -41,7 +41,7 @@ impl Destination {
         self.0.path().join("global").join(key)
     }
 
-    /// Erases a new user, and returns whether that changed the mirrored ledger.
+    /// Erases a new user, and returns whether that mesh's next backup brings it to the destination.
     async fn mirrors_erasure(&self, mesh: &Mesh, name: &str) -> bool {
         let user = User::new(mesh, "eu-west", "demo", name);
         let id = group(&user, json!({"name": "tea", "members": []})).await;
@@ -49,6 +49,7 @@ impl Destination {
         let admin = User::with_roles(mesh, "demo", "root", &["tenant_admin"]);
         let request = erasure::request(&admin, json!({"user_id": name})).await;
         erasure::until_state(&admin, &request, "hidden").await;
+        self.command(mesh, "create").output().unwrap();
         let erasure_id = request["erasure_id"].as_str().unwrap();
         let mut entries = fs::read_dir(self.path("ledger/demo")).into_iter().flatten();
         entries.any(|entry| entry.unwrap().file_name().to_string_lossy().contains(erasure_id))
@@ -63,7 +64,7 @@ fn notes(mut command: Command) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_copy_mirrors_no_erasure_until_it_supersedes_the_original() {
+async fn only_the_owner_of_a_destination_brings_its_erasures_there() {
     let (original, backups) = (Mesh::in_world(&small_world()), Destination::new());
     notes(backups.command(&original, "create"));
     // A ledger that is carried over includes the original's list of destinations.
@@ -73,9 +74,7 @@ async fn a_restored_copy_mirrors_no_erasure_until_it_supersedes_the_original() {
     files::copy(&original.dir().join("eu-west/ledger"), &region);
     notes(backups.restore(&original, &target));
     let copy = Mesh::up_on(target);
-    assert!(!backups.mirrors_erasure(&copy, "ann").await);
     assert!(backups.mirrors_erasure(&original, "bob").await);
-    notes(backups.command(&original, "create"));
 
     notes(backups.command(&copy, "create"));
     assert_fails(backups.command(&original, "create"), "superseded").await;
@@ -191,7 +190,10 @@ async fn a_drill_while_the_original_is_renamed_affects_neither_it_nor_its_backup
     let (copy, renamed) = (snapshot(&original), tempfile::tempdir().unwrap());
     fs::rename(original.dir(), renamed.path()).unwrap();
     let mut drill = Mesh::up_on(copy);
-    assert!(!backups.mirrors_erasure(&drill, "ann").await);
+    let admin = User::with_roles(&drill, "demo", "root", &["tenant_admin"]);
+    let request = erasure::request(&admin, json!({"user_id": "bob"})).await;
+    erasure::until_state(&admin, &request, "hidden").await;
+    assert!(!backups.path("ledger/demo").exists());
     drill.stop();
     assert!(backups.mirrors_erasure(&Mesh::up_on(renamed), "ann").await);
 }
@@ -213,10 +215,12 @@ async fn the_backup_of_a_snapshot_is_followed_by_the_decisions_since_the_snapsho
     let names = fs::read_dir(&marks[0]).unwrap().map(|it| it.unwrap().file_name());
     assert_eq!(names.filter(|name| name.to_string_lossy().starts_with("hold-")).count(), 1);
     admin.delete(&hold).await;
-    notes(backups.create_from(&mesh, &older));
+    let id = super::succeeds(backups.create_from(&mesh, &older)).await[0]["backup_id"].take();
+    notes(backups.command(&mesh, "create"));
 
     let target = tempfile::tempdir().unwrap();
-    let output = backups.restore(&mesh, &target).arg("--json").output().unwrap();
+    let selection = ["--json", "--backup", id.as_str().unwrap()];
+    let output = backups.restore(&mesh, &target).args(selection).output().unwrap();
     let summary: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(summary["repeated"], json!({"erasures": 0, "holds": 0, "releases": 1}));
 }
@@ -342,14 +346,14 @@ async fn a_drill_changes_nothing_and_a_restore_finds_an_intact_backup_by_its_tim
         let target = tempfile::tempdir().unwrap();
         let output = backups
             .restore(&mesh, &target)
-            .args(at.iter().flat_map(|at| ["--at", at]))
+            .args(at.iter().flat_map(|at| ["--at", at, "--allow-incomplete"]))
             .output()
             .unwrap();
         let [stdout, stderr] =
             [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         assert_eq!(ids.iter().position(|id| stdout.contains(id)), restored, "{stderr}");
         assert_eq!(output.status.success(), restored.is_some());
-        assert_eq!(stderr.contains(ids[2]), at.is_none(), "{stderr}");
+        assert_eq!(stderr.contains(ids[2]), restored.is_some(), "{stderr}");
     }
 }
 

@@ -4,6 +4,7 @@ mod damage;
 mod deployed;
 mod erasures;
 mod indexes;
+mod later_changes;
 mod object_lock;
 mod operator;
 mod outages;

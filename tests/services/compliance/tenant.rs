@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use hearth_stories::backups::Backups;
 use hearth_stories::erasure::{self, ADMIN, DEVICE, MARKERS, Scenario, USER, group, send};
 use hearth_stories::mesh::{Mesh, assert_fails, load_world, small_world};
 use hearth_stories::user::{User, text};
@@ -152,9 +153,7 @@ async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled(
     let id = group(&ann, json!({"name": "g", "members": []})).await;
     send(&ann, &id, "1", json!({"body": "zq-text"})).await;
 
-    let backups = tempfile::tempdir().unwrap();
-    let destination = backups.path().to_str().unwrap();
-    mesh.run_ok(&["backup", "create", "--to", destination]);
+    let backups = Backups::of(&mesh);
     let pending = run(&mesh, &ERASE);
     until_inbox(&ann, "erased").await;
     let hold = json!({"name": "case", "user_ids": ["zq-ann"]});
@@ -179,6 +178,7 @@ async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled(
     admin.delete(&format!("/v1/legal-holds/{hold}")).await;
     let of_ann = erasure::request(&admin, json!({"user_id": "zq-ann"})).await;
     erasure::until_state(&admin, &run(&mesh, &ERASE), "hidden").await;
+    backups.add(&mesh);
     mesh.purge("eu");
     assert_eq!(erasure::show(&admin, &of_ann).await["state"], "purged");
     markers::assert_absent(mesh.dir(), &["zq-admin", "zq-ann", "zq-text"], CONTROL);
@@ -187,7 +187,7 @@ async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled(
     mesh.kill_9();
     fs::remove_dir_all(mesh.dir()).unwrap();
     let skip = format!("--skip-decisions-since={}", pending["requested_ms"]);
-    let restore = ["backup", "restore", "--from", destination, &skip];
+    let restore = ["backup", "restore", "--from", backups.url(), "--backup", &backups.id, &skip];
     assert_fails(mesh.command(&restore), "pass --tenant acme").await;
     mesh.run_ok(&[&restore[..], &["--tenant", "acme"]].concat());
     mesh.start();
@@ -198,24 +198,24 @@ async fn a_hold_stops_the_erasure_of_a_tenant_which_can_then_still_be_cancelled(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: compliance"]
 async fn a_restore_erases_a_removed_tenant_again_before_it_can_be_removed_again() {
-    let (world, backups) = (small_world(), tempfile::tempdir().unwrap());
-    let url = format!("file://{}", backups.path().display());
+    let world = small_world();
     let mut mesh = Mesh::in_world(&with_acme(&world, "global", 0));
     let admin = User::with_roles(&mesh, "acme", ADMIN, &ROLES);
     let (planted, neighbour) = (plant(&mesh, &admin).await, Neighbour::new(&mesh).await);
-    mesh.run_ok(&["backup", "create", "--to", &url]);
-    let erased = run(&mesh, &ERASE);
+    let backups = Backups::of(&mesh);
+    let (url, erased) = (backups.url(), run(&mesh, &ERASE));
+    backups.add(&mesh);
     mesh.purge("global");
     markers::assert_absent(mesh.dir(), &planted, CONTROL);
     mesh.stop();
     set_world(&mesh, &world);
     mesh.start();
     // The newest backup has the new world, but that of the tenant's zone has its data.
-    mesh.run_ok(&["backup", "create", "--to", &url, "--zone", "eu"]);
+    mesh.run_ok(&["backup", "create", "--to", url, "--zone", "eu"]);
 
     mesh.kill_9();
     fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", &url]);
+    mesh.run_ok(&["backup", "restore", "--from", url]);
     let restored = fs::read_to_string(mesh.dir().join("world.toml")).unwrap();
     set_world(&mesh, &world);
     assert_fails(mesh.command(&["up"]), "hearth admin tenant erase acme").await;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use hearth_stories::backups::Backups;
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
 use serde_json::{Value, json};
@@ -305,9 +306,7 @@ async fn a_restore_restarts_no_subscription(mesh: &mut Mesh, receiver: &Receiver
         receiver.subscribe(&bot, Some(&group)),
         receiver.subscribe(&root, Some(&group))
     );
-    let backups = tempfile::tempdir().unwrap();
-    let url = format!("file://{}", backups.path().display());
-    mesh.run_ok(&["backup", "create", "--to", &url]);
+    let backups = Backups::of(mesh);
     sign_in(mesh, "demo", "ida", &[]).get("/v1/limits").await;
     gone.set_status(410).await;
     root.send(&group, "last").await;
@@ -317,17 +316,12 @@ async fn a_restore_restarts_no_subscription(mesh: &mut Mesh, receiver: &Receiver
     tokio::join!(demoted.until_state(&root, "demoted"), gone.until_state(&root, "gone"));
     let bots = root.get("/v1/bots").await;
 
-    mesh.kill_9();
-    std::fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", &url]);
+    backups.restore(mesh, "global");
     mesh.start();
     for (subscriber, state) in [(demoted, "demoted"), (revoked, "revoked"), (gone, "gone")] {
         assert_eq!(subscriber.state(&root).await.unwrap(), state);
     }
-    eventually("both takeovers", || async {
-        (newcomer.get("/v1/bots").await == bots).then_some(())
-    })
-    .await;
+    assert_eq!(root.get("/v1/bots").await, bots);
 }
 
 #[tokio::test(flavor = "multi_thread")]

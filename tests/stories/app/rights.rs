@@ -2,6 +2,7 @@
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use hearth_stories::backups::Backups;
 use hearth_stories::e2ee::Online;
 use hearth_stories::eventually;
 use hearth_stories::mesh::Mesh;
@@ -129,24 +130,19 @@ async fn concurrent_retries_create_one_group(mesh: &Mesh) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: app"]
 async fn a_restore_keeps_the_backends_data_and_repeats_its_decisions() {
-    let (mut mesh, backups) = (start("one-region", ""), tempfile::tempdir().unwrap());
-    let url = format!("file://{}", backups.path().display());
+    let mut mesh = start("one-region", "");
     let before = app(&mesh);
     let group = before.group(&["ann", "banned", "left", "removed"]).await;
     let path = format!("/v1/groups/{group}");
     before.request_ok("PATCH", "/v1/users/me", json!({"display_name": "Shop"})).await;
     before.send(&group, "paid").await;
     before.send(&group, "mistake").await;
-    mesh.run_ok(&["backup", "create", "--to", &url]);
+    let backups = Backups::of(&mesh);
     before.unsend(&group, 2).await;
     before.change_members(&group, json!({"remove": ["removed"]})).await;
     before.request_ok("PUT", &format!("{path}/bans/banned"), json!({"kind": "ban"})).await;
     before.acting_as("left").request_ok("POST", &format!("{path}/leave"), Null).await;
-    // A purge waits until the decisions are in the ledger.
-    mesh.purge(&text(&before.get(&path).await["zone"]));
-    mesh.stop();
-    std::fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", &url]);
+    backups.restore(&mut mesh, "eu");
     mesh.start();
 
     let (app, ann) = (app(&mesh), user(&mesh, "ann"));

@@ -1,9 +1,10 @@
 //! Histories that lose changes: a restore from backup, and a failover.
 
 use futures_util::FutureExt as _;
+use hearth_stories::backups::Backups;
 use hearth_stories::e2ee::Online;
+use hearth_stories::eventually;
 use hearth_stories::mesh::{Mesh, small_world};
-use hearth_stories::{eventually, markers};
 use mls_member::IdentityKey;
 use serde_json::json;
 
@@ -27,36 +28,22 @@ async fn a_restore_repeats_the_deletion_of_a_device_and_the_replacement_of_an_id
     let notes = kim.group(&[]).await;
     kim.send(notes, "kept").await;
     let code = kim.device().back_up().await.unwrap();
-    let backups = tempfile::tempdir().unwrap();
-    let url = backups.path().to_str().unwrap();
-    mesh.run_ok(&["backup", "create", "--to", url]);
+    let backups = Backups::of(&mesh);
     kim.send(notes, "lost, like the part that replaces the first").await;
     kim.device().sync_backup().await.unwrap();
     kim.close().await;
     let later = Device::new(&mesh, 0, "hal", "tablet");
     later.publish().await;
-    let stream = hal_stream();
     let first = IdentityKey::generate();
     Certified::first(&mesh, "joy", &first).await;
-    let mut decisions = Vec::from([&first, &keys[2]].map(|it| text(&base64(&it.public))));
     for device in [hal.id, later.id] {
         hal.user.delete(&format!("/v1/devices/{device}")).await;
-        decisions.push(wire::mls::device_hash(stream, device.as_bytes()));
     }
     for pair in keys.windows(2) {
         ivy.device.user.request_ok("PUT", "/v1/identity", replacement(&pair[0], &pair[1])).await;
     }
-    let spares = backups.path().join("eu/spares/ledger/decisions.z1");
-    for decision in &decisions {
-        eventually("the mirrored decision", || async {
-            spares.exists().then(|| markers::find(&spares, &[decision.as_str()]))?.pop_first()
-        })
-        .await;
-    }
 
-    mesh.stop();
-    std::fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", url]);
+    backups.restore(&mut mesh, "eu");
     mesh.start();
     let state = fay.state(&id).await;
     assert_eq!([0, 1].map(|n| &state["proposals"][n]["user_id"]), ["hal", "ivy"]);
@@ -74,11 +61,6 @@ async fn a_restore_repeats_the_deletion_of_a_device_and_the_replacement_of_an_id
     assert_eq!(fay.state(&id).await.get("needs_commit"), None);
     let laptop = Online::new(&mesh, "kim").boxed().await;
     assert_eq!(laptop.device().restore(&code).boxed().await.unwrap(), 1);
-}
-
-fn hal_stream() -> wire::ConversationId {
-    let world = topology::World::parse(&hearth_stories::mesh::load_world("one-region")).unwrap();
-    world.user_stream_id(&"demo".parse().unwrap(), &"hal".parse().unwrap()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

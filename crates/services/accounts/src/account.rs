@@ -26,9 +26,9 @@ pub(crate) struct Account {
     /// Orders the passwords for a restore.
     #[serde(rename = "password_ms")]
     pub(crate) password_version: u64,
-    #[serde(default = "LedgerKey::generate")]
-    pub(crate) ledger_key: LedgerKey,
-    /// The time of the last role change that has reached the edges and the ledger.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ledger_key: Option<LedgerKey>,
+    /// The time of the last role change that has reached the edges.
     #[serde(default)]
     pub(crate) roles_ms: u64,
     pub(crate) reset: Option<ResetCode>,
@@ -81,7 +81,6 @@ pub(crate) enum FollowUp {
         version: Option<u64>,
         #[serde(default)]
         is_reset: bool,
-        encrypted_hash: String,
     },
     LoggedOut {
         ts_ms: u64,
@@ -98,7 +97,7 @@ impl Account {
             is_pending: true,
             password: Some(password),
             password_version: 0,
-            ledger_key: LedgerKey::generate(),
+            ledger_key: None,
             roles_ms: 0,
             reset: None,
             logins: Vec::new(),

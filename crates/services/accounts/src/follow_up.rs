@@ -1,9 +1,8 @@
-//! Carries the changes of an account to the edges, the ledger and the audit log. Every step is
+//! Carries the changes of an account to the edges and the audit log. Every step is
 //! idempotent, and the account's next request repeats those that a failure has left unfinished.
 
 use boxed_async::boxed_async;
 use serde_json::json;
-use service::decisions::{self, Decision};
 use service::staff::Staff;
 use service::{Call, Reply, administration, revocations};
 use tasks::clock::unix_ms;
@@ -41,17 +40,16 @@ impl Accounts<'_> {
                         self.own_default_group(user).await?;
                     }
                 }
-                FollowUp::PasswordSet { ts_ms, version, is_reset, encrypted_hash } => {
+                FollowUp::PasswordSet { ts_ms, version, is_reset } => {
                     let (version, logins) = (version.unwrap_or(*ts_ms), account.login_states());
                     let scope = AccountScope::Password { version, logins };
-                    let hash = Some(encrypted_hash.clone());
-                    revocation = Some(self.revoke(user, scope, hash, *ts_ms).await?);
+                    revocation = Some(self.revoke(user, scope, *ts_ms).await?);
                     let detail = json!({"user_id": user, "reset": is_reset});
                     self.audit(*ts_ms, Some(user), "account.password", detail).await?;
                 }
                 FollowUp::LoggedOut { ts_ms, device } => {
                     let scope = AccountScope::Logout(account.login_states());
-                    revocation = Some(self.revoke(user, scope, None, *ts_ms).await?);
+                    revocation = Some(self.revoke(user, scope, *ts_ms).await?);
                     // An outage of the push service must not prevent logins. It also checks the
                     // revocation.
                     if !account.has_device(device, &self.now())
@@ -72,26 +70,15 @@ impl Accounts<'_> {
         Ok(Reply::empty().header(REVOCATION_HEADER, json!(revocation)))
     }
 
-    /// Stores a revocation for the edges, and records it for a restore.
+    /// Stores a revocation for the edges.
     pub(crate) async fn revoke(
         &self,
         user: &UserId,
         scope: AccountScope,
-        encrypted_hash: Option<String>,
         ts_ms: u64,
     ) -> Result<TokenRevocation, Refusal> {
-        let subject = self.subject(user);
-        let revocation = TokenRevocation::for_account(subject.clone(), scope.clone(), ts_ms);
-        let (added, recorded) = tokio::join!(
-            revocations::add(self.context, self.tenant, &revocation),
-            decisions::record(
-                self.context,
-                self.tenant,
-                ts_ms,
-                Decision::Account { subject, scope, encrypted_hash }
-            ),
-        );
-        added.and(recorded).map(|()| revocation)
+        let revocation = TokenRevocation::for_account(self.subject(user), scope, ts_ms);
+        revocations::add(self.context, self.tenant, &revocation).await.map(|()| revocation)
     }
 
     /// Calls another service, unless it is disabled.

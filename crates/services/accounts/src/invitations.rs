@@ -7,7 +7,6 @@ use std::ops::Range;
 use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::decisions::{self, Decision};
 use service::erasure_grace::Targets;
 use service::staff::Staff;
 use service::{Call, Reply, audit, bad_request};
@@ -207,8 +206,7 @@ impl Accounts<'_> {
         if invitation.uses >= invitation.max_uses {
             return self.end_invitation(id).await;
         }
-        let decision = Decision::Invitation { id: id.to_owned(), uses: Some(invitation.uses) };
-        decisions::record(self.context, self.tenant, unix_ms(), decision).await
+        Ok(())
     }
 
     async fn store_invitation(&self, id: &str, invitation: &Invitation) -> Result<(), Refusal> {
@@ -219,8 +217,6 @@ impl Accounts<'_> {
     }
 
     async fn end_invitation(&self, id: &str) -> Result<(), Refusal> {
-        let decision = Decision::Invitation { id: id.to_owned(), uses: None };
-        decisions::record(self.context, self.tenant, unix_ms(), decision).await?;
         self.table(INVITATIONS, id).delete(id).await
     }
 }

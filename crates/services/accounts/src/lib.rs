@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `credentials` | the rules for usernames and passwords, and the formats of secrets |
 //! | `hashing` | Argon2id on a few low-priority threads |
-//! | `ledger_key` | encrypts the hash of a new password for a restore |
+//! | `ledger_key` | decrypts the passwords in the ledgers of releases 0.2.0 and 0.3.0 |
 //! | `guessing` | limits failed attempts by account and by address |
 //! | `account`, `login` | an account's record, and the rotation of refresh tokens, without I/O |
 //! | `tables` | reads and writes the records |

@@ -70,7 +70,8 @@ impl Accounts<'_> {
         let set_password = |account: &mut Account, version| {
             if account.password_version < version {
                 // If the entry was tampered with, the old password must still stop working.
-                let hash = encrypted_hash.as_ref().and_then(|it| ledger_key.decrypt(it, version));
+                let encrypted = ledger_key.as_ref().zip(encrypted_hash.as_ref());
+                let hash = encrypted.and_then(|(key, text)| key.decrypt(text, version));
                 account.set_password(hash, version);
             }
             Ok(())

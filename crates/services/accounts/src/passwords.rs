@@ -6,7 +6,6 @@ use boxed_async::boxed_async;
 use conversation::dates;
 use serde::Deserialize;
 use serde_json::json;
-use service::decisions::{self, Decision};
 use service::{Call, Reply, revocations};
 use tasks::clock::unix_ms;
 use wire::client::accounts::{AccountCode, ChangePassword, CheckInvitation, ResetPassword};
@@ -100,8 +99,6 @@ impl Accounts<'_> {
             Ok(())
         };
         self.update(user, store).await?;
-        decisions::record(self.context, self.tenant, created_ms, Decision::ResetCode { subject })
-            .await?;
         Ok(self.with_link(public_url, "reset", code, created_ms + RESET_TTL_MS))
     }
 
@@ -215,7 +212,6 @@ fn replace_password(account: &mut Account, hash: &str, own_login: Option<u64>) {
         ts_ms,
         version: Some(version),
         is_reset: own_login.is_none(),
-        encrypted_hash: account.ledger_key.encrypt(hash, version),
     });
 }
 

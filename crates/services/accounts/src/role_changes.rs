@@ -134,7 +134,7 @@ impl Accounts<'_> {
         staff: &Staff,
     ) -> Result<TokenRevocation, Refusal> {
         let (roles, changed_ms) = (staff.roles_of(user), staff.changed_ms);
-        let revocation = self.revoke(user, AccountScope::Roles(roles), None, changed_ms).await?;
+        let revocation = self.revoke(user, AccountScope::Roles(roles), changed_ms).await?;
         self.mark_published(user, changed_ms).await?;
         Ok(revocation)
     }

@@ -52,7 +52,7 @@ pub async fn create(
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
     let identity = Box::pin(take_destination(zone, repository, options)).await?;
-    Box::pin(decisions::on_backup(zone, repository, false)).await?;
+    Box::pin(decisions::on_backup(zone, repository)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let left_behind = match parent {
         Some(_) => None,

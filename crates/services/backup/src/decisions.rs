@@ -16,12 +16,15 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::ObjectStoreExt as _;
 use objects::{Path, Storage};
 use service::decisions::{Decision, Entry};
+use service::table_index;
 use tasks::clock::unix_ms;
 use wire::{Era, TenantId, ZoneId};
 
+use crate::carry::changes::{LaterChanges, SkippedPeriod, Skips};
+use crate::carry::tally;
 use crate::manifest::{self, Backup};
 use crate::repository::Repository;
-use crate::zone::ZoneAccess;
+use crate::zone::{ZoneAccess, retry};
 
 const LEDGER: &str = "ledger";
 /// No decision leaves a ledger for this long after a restore, because the first backup precedes the
@@ -48,6 +51,8 @@ pub struct Later {
     pub erased_tenants: Vec<TenantId>,
     /// The tenants with accounts in which no admin of the backup is certain to remain.
     pub tenants_without_admin: Vec<TenantId>,
+    /// Describes the parts of the later log that are missing, and whose changes are undone.
+    pub gaps: Vec<String>,
 }
 
 /// The intact objects that were found anywhere, by key.
@@ -58,13 +63,8 @@ pub(crate) struct Decisions {
 }
 
 /// Completes the mirror, and deletes the decisions that precede every backup that may still exist.
-/// A routine backup deletes none, because it does not know the oldest backup.
-pub(crate) async fn on_backup(
-    zone: &ZoneAccess,
-    repository: &Repository,
-    is_routine: bool,
-) -> anyhow::Result<()> {
-    let manifests = if is_routine { Vec::new() } else { manifest::all(repository).await? };
+pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
+    let manifests = manifest::all(repository).await?;
     let backups = manifests.into_iter().map(|it| it.as_of_ms());
     let oldest_ms = backups.min().unwrap_or(u64::MAX);
     let clock = Clock::read(&*zone.raw, &zone.zone).await?;
@@ -72,14 +72,14 @@ pub(crate) async fn on_backup(
         |ts_ms| clock.age(ts_ms) > zone.zone.backups_kept + Duration::from_millis(OVERLAP_MS);
     let is_expired = |key: &String| !is_needed(key, oldest_ms) && time_of(key).is_none_or(is_old);
     for key in spare_keys(repository).await? {
-        if !is_routine && is_expired(&key) {
+        if is_expired(&key) {
             repository.delete(&format!("{SPARES}/{key}")).await?;
         }
     }
     let mut mirrored = BTreeSet::from_iter(repository.list(LEDGER).await?);
     mirrored.retain(|key| time_of(key).is_some());
     for key in &mirrored {
-        if !is_routine && is_expired(key) {
+        if is_expired(key) {
             repository.delete(key).await?;
         }
     }
@@ -94,7 +94,7 @@ pub(crate) async fn on_backup(
             restored_ms.max().is_some_and(|ms| unix_ms() < ms + REPLAY_WITHIN_MS);
         for key in keys {
             if is_expired(&key) {
-                if !is_routine && !may_be_replaying {
+                if !may_be_replaying {
                     ledger.delete(&Path::parse(&key)?).await?;
                 }
             } else if !mirrored.contains(&key) {
@@ -109,15 +109,21 @@ pub(crate) async fn on_backup(
     Ok(())
 }
 
-/// Deletes the mirrored markers of the restores that an abandoned copy of the mesh came from. A later
-/// restore would take them for its own history.
-pub(crate) async fn forget_restores_after(repository: &Repository, era: Era) -> anyhow::Result<()> {
-    for key in repository.list(LEDGER).await?.into_iter().filter(|key| is_marker(key)) {
-        let content = repository.get(&key).await?.unwrap_or_default();
-        if serde_json::from_slice::<RestoreMarker>(&content).is_ok_and(|it| it.era > era.0) {
-            repository.delete(&format!("{SPARES}/{key}")).await?;
-            repository.delete(&key).await?;
+/// Deletes the mirrored entries and markers that the zone's ledgers lack, because an abandoned copy
+/// of the mesh has made them. A later restore would take them for its own history.
+pub(crate) async fn forget_foreign(
+    zone: &ZoneAccess,
+    repository: &Repository,
+) -> anyhow::Result<()> {
+    let mut keys = BTreeSet::from_iter(repository.list(LEDGER).await?);
+    for ledger in &zone.ledgers {
+        for object in ledger.list(&LEDGER.into()).await? {
+            keys.remove::<str>(object.location.as_ref());
         }
+    }
+    for key in keys.iter().filter(|_| !zone.ledgers.is_empty()) {
+        repository.delete(&format!("{SPARES}/{key}")).await?;
+        repository.delete(key).await?;
     }
     Ok(())
 }
@@ -179,20 +185,73 @@ impl Decisions {
         self.objects.is_empty()
     }
 
-    /// Writes the decisions and each tenant's restore marker to every ledger. Returns the numbers of
-    /// the decisions and `erasures` that followed the backup.
+    /// Returns the periods that this restore and the earlier ones skip.
+    pub(crate) fn skips(&self, zone: &ZoneAccess, skip: Option<&Skip>) -> anyhow::Result<Skips> {
+        let own = |it: &Skip| SkippedPeriod {
+            tenant: it.tenant.clone(),
+            since_ms: it.since_ms,
+            until: None,
+        };
+        let mut periods = Vec::from_iter(skip.map(own));
+        for tenant in zone.world.tenants_in(zone.zone.id) {
+            for content in under(&self.objects, &Area::Restores.of_tenant(zone.zone.id, &tenant)) {
+                let RestoreMarker { skipped_since_ms, era, .. } = serde_json::from_slice(content)?;
+                let (tenant, until) = (Some(tenant.clone()), Some(Era(era)));
+                periods.extend(skipped_since_ms.map(|since_ms| SkippedPeriod {
+                    tenant,
+                    since_ms,
+                    until,
+                }));
+            }
+        }
+        Ok(Skips(periods))
+    }
+
+    /// Adds a decision that the later log shows.
+    pub(crate) fn add(
+        &mut self,
+        zone: ZoneId,
+        tenant: &TenantId,
+        entry: &Entry,
+    ) -> anyhow::Result<()> {
+        let content = serde_json::to_vec(&[entry])?;
+        let key = key(&Area::Decisions.of_tenant(zone, tenant), entry.ts_ms, &content);
+        self.insert(key, content.into());
+        Ok(())
+    }
+
+    /// Writes the decisions and the restore markers to every ledger. Returns the numbers of the
+    /// decisions, `erasures` and carried changes that followed the backup.
     pub(crate) async fn restore(
         mut self,
         zone: &ZoneAccess,
         backup: &Backup,
         era: Era,
         erasures: &BTreeMap<String, Bytes>,
+        log: &LaterChanges,
         skip: Option<&Skip>,
     ) -> anyhow::Result<Later> {
-        let (markers, mut total) = self.markers(zone, backup, era, erasures, skip)?;
-        self.objects.extend(markers);
+        let (markers, mut total) = self.markers(zone, backup, era, erasures, log, skip)?;
+        // A marker makes every start visit its tenant, so a tenant without data gets none.
+        let mut used = Box::pin(indexed_tenants(zone)).await?;
+        used.extend(zone.world.tenants_with_accounts());
+        used.extend(log.tallies.keys().cloned());
+        for (tenant, marker) in markers {
+            let has_entries = |area: Area| {
+                !under(&self.objects, &area.of_tenant(zone.zone.id, &tenant)).is_empty()
+            };
+            if used.contains(&tenant)
+                || [Area::Decisions, Area::Restores].into_iter().any(has_entries)
+                || !under(erasures, &ledger_mirror::entries(&tenant)).is_empty()
+            {
+                let content = serde_json::to_vec(&marker)?;
+                let directory = Area::Restores.of_tenant(zone.zone.id, &tenant);
+                self.objects.insert(key(&directory, marker.restored_ms, &content), content.into());
+            }
+        }
         total.tenants_without_admin =
             Box::pin(admins::tenants_without_admin(zone, &self.objects, erasures)).await?;
+        total.gaps.clone_from(&log.gaps);
         self.write_ledgers(zone).await.map(|()| total)
     }
 
@@ -208,16 +267,19 @@ impl Decisions {
         Ok(())
     }
 
-    /// Returns the restore markers by key, and their numbers. Fails if `skip` cannot be honoured.
+    /// Returns each tenant's restore marker, and their numbers. Fails if `skip` cannot be honoured.
     pub(crate) fn markers(
         &self,
         zone: &ZoneAccess,
         backup: &Backup,
         era: Era,
         erasures: &BTreeMap<String, Bytes>,
+        log: &LaterChanges,
         skip: Option<&Skip>,
-    ) -> anyhow::Result<(BTreeMap<String, Bytes>, Later)> {
-        let (id, backup_ms) = (zone.zone.id, backup.as_of_ms());
+    ) -> anyhow::Result<(BTreeMap<TenantId, RestoreMarker>, Later)> {
+        // The clock may have been ahead at the time of the backup.
+        let first_ms = log.period_ms.map_or(u64::MAX, |(first_ms, _)| first_ms.saturating_sub(1));
+        let (id, backup_ms) = (zone.zone.id, backup.as_of_ms().min(first_ms));
         // The marker must be the latest one, even if this machine's clock is behind.
         let times = self.objects.keys().filter_map(|key| time_of(key));
         let restored_ms = unix_ms().max(times.fold(backup_ms, u64::max) + 1);
@@ -228,6 +290,7 @@ impl Decisions {
                 restored_ms,
                 backup_id: backup.manifest().id.clone(),
                 backup_ms,
+                carried_until_ms: log.period_ms.filter(|_| log.gaps.is_empty()).map(|(_, ms)| ms),
                 era: era.0,
                 repeated: Counts::new(),
                 reopened: Vec::new(),
@@ -235,9 +298,16 @@ impl Decisions {
                 skips_tenant_erasure: skip.is_some_and(|it| it.tenant.is_some()),
             };
             self.plan(zone, &tenant.id, erasures, &mut marker, &mut total)?;
-            let content = serde_json::to_vec(&marker)?;
-            let key = key(&Area::Restores.of_tenant(id, &tenant.id), restored_ms, &content);
-            markers.insert(key, Bytes::from(content));
+            if let Some(carried) = log.tallies.get(&tenant.id) {
+                // A ledger may have entries of the carried changes too.
+                for (kind, count) in &carried.repeated {
+                    let known = marker.repeated.entry(kind.clone()).or_default();
+                    *known = (*count).max(*known);
+                }
+                tally::add(&mut total.skipped, &carried.skipped);
+            }
+            tally::add(&mut total.repeated, &marker.repeated);
+            markers.insert(tenant.id, marker);
         }
         Ok((markers, total))
     }
@@ -306,9 +376,6 @@ impl Decisions {
             let counts = if is_skipped { &mut total.skipped } else { &mut marker.repeated };
             *counts.entry(kind.to_owned()).or_default() += 1;
         }
-        for (kind, count) in &marker.repeated {
-            *total.repeated.entry(kind.clone()).or_default() += count;
-        }
         Ok(())
     }
 
@@ -346,13 +413,21 @@ impl Decisions {
     }
 }
 
+/// Returns the tenants that have written any table of the restored store.
+async fn indexed_tenants(zone: &ZoneAccess) -> anyhow::Result<BTreeSet<TenantId>> {
+    let Some(id) = zone.world.zone_table_id(zone.zone.id) else { return Ok(BTreeSet::new()) };
+    let unlocked = zone.unlocked().await?;
+    let rows = retry(|| unlocked.conversation(id)).await?.unwrap_or_default();
+    Ok(rows.entries.iter().flat_map(|row| table_index::tenants_in_row(&row.stored, None)).collect())
+}
+
 /// Returns whether a key is that of a restore marker, or of decisions that a backup may lack.
 fn is_needed(key: &str, backup_ms: u64) -> bool {
     time_of(key)
         .is_some_and(|ts_ms| is_marker(key) || ts_ms >= backup_ms.saturating_sub(OVERLAP_MS))
 }
 
-pub(crate) fn is_marker(key: &str) -> bool {
+fn is_marker(key: &str) -> bool {
     key.starts_with("ledger/restores.")
 }
 

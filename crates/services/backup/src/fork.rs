@@ -1,10 +1,10 @@
-//! Makes a restore a fork: it starts a new era, and repeats the erasures that the backup lacks.
+//! Makes a restore a fork: it starts a new era, and undoes no later decision.
 //!
 //! | key | content |
 //! |---|---|
 //! | `ZONE/eras/N` | marks an era as used, and holds the time of the backup that started it |
 //! | `ZONE/ledger/` | a mirror of the erasure ledger |
-//! | `ZONE/spares/` | a second copy of the markers and entries that were written between backups |
+//! | `ZONE/spares/` | a second copy of the era markers, and of the entries that releases 0.2.0 and 0.3.0 wrote between backups |
 //!
 //! Claims, eras and erasures are never pruned. A backup lists those that exist at its time, and later
 //! ones have a spare, so that verification detects their loss.
@@ -20,14 +20,15 @@ use object_store::ObjectStoreExt as _;
 use objects::Path;
 use wire::{Era, Restore};
 
+use crate::carry::changes::LaterChanges;
 use crate::decisions::{self, Decisions, Later, Skip};
 use crate::log::Stream;
 use crate::manifest::{self, Backup};
 use crate::options::RestoreOptions;
-use crate::owner;
 use crate::repository::{Location, Repository, is_outage};
 use crate::segment::{Reader, Segment, Writer, checksum};
 use crate::zone::{ZoneAccess, retry};
+use crate::{carry, owner};
 
 /// An accepted loss in the embedded store starts an era, which a mesh without a running backup
 /// records only with its next one. A restore assumes that there were at most this many since.
@@ -37,7 +38,8 @@ const SKIPPED_ERAS_MAX: u8 = 16;
 /// See [`unrecorded_era`].
 const UNRECORDED_STEP_MS: u64 = 10 * 60 * 1_000;
 const ERAS: &str = "eras";
-pub(crate) const LEDGER: &str = "ledger";
+const LEDGER: &str = "ledger";
+const HELD_OBJECTS: &str = "legal-holds/";
 /// The content of an era marker that does not have the time of its backup.
 const UNKNOWN_TIME: &str = "unknown";
 
@@ -45,6 +47,8 @@ pub(crate) struct Fork {
     restore: Restore,
     decisions: Decisions,
     erasures: BTreeMap<String, Bytes>,
+    log: LaterChanges,
+    original: Option<Repository>,
 }
 
 /// Records the zone's era and its erasures in a repository that it owns.
@@ -54,7 +58,6 @@ pub(crate) async fn on_backup(
     identity: Identity,
     copy: u64,
 ) -> anyhow::Result<()> {
-    // In this order, no concurrent erasure is missed.
     register_mirror(zone, repository, identity, copy).await?;
     repair_from_spares(repository).await?;
     let era = identity.era;
@@ -104,7 +107,7 @@ async fn list_keys(repository: &Repository) -> anyhow::Result<BTreeSet<String>> 
     Ok(entries.into_iter().filter(|key| is_entry_key(key)).chain(keys).collect())
 }
 
-/// Reads the mirrored ledger, and reserves an era. Writes nothing to the zone.
+/// Reads the mirrored ledger and the later log, and reserves an era. Writes nothing to the zone.
 pub(crate) async fn prepare(
     zone: &ZoneAccess,
     backup: &Backup,
@@ -116,8 +119,28 @@ pub(crate) async fn prepare(
         read_missing(original, &mut erasures).await?;
     }
     let as_of_ms = backup.as_of_ms();
-    let decisions =
+    let mut decisions =
         Box::pin(Decisions::read(zone, &backup.repository, as_of_ms, original.as_ref())).await?;
+    let mut log = LaterChanges::new(decisions.skips(zone, options.skip.as_ref())?);
+    if !options.is_drill {
+        // The original has all that its copy has.
+        Box::pin(log.read(zone, backup, original.as_ref().unwrap_or(&backup.repository))).await?;
+    }
+    // Those releases left a gap before each full backup, and mirrored their decisions instead.
+    if !log.gaps.is_empty() && manifest::is_newest_of_first_releases(&backup.repository).await? {
+        log = LaterChanges::default();
+    }
+    if let Some(gap) = log.gaps.first().filter(|_| !options.allows_gaps) {
+        bail!(
+            "this would undo deletions, holds and losses of access that followed the backup: \
+             {gap}. Nothing was restored: choose a later time, or pass --allow-incomplete and \
+             repeat them yourself"
+        );
+    }
+    erasures.append(&mut log.erasures);
+    for (tenant, entry) in &log.decisions {
+        decisions.add(zone.zone.id, tenant, entry)?;
+    }
     ensure!(
         (erasures.is_empty() && decisions.is_empty()) || !zone.ledgers.is_empty(),
         "the decisions of zone {} must be repeated, but no ledger is accessible: enable the \
@@ -127,24 +150,36 @@ pub(crate) async fn prepare(
     // A ledger that has survived may have entries that the mirror and the other regions lack.
     erasures.extend(unmirrored(zone, &backup.repository).await?);
     // A refusal must not use up an era.
-    decisions.markers(zone, backup, Era(0), &erasures, options.skip.as_ref())?;
+    decisions.markers(zone, backup, Era(0), &erasures, &log, options.skip.as_ref())?;
     let restore = if options.is_drill {
         Restore { era: Era::MAX, shared_until_ms: None }
     } else {
         reserve_era(backup, original.as_ref(), options.era).await?
     };
-    Ok(Fork { restore, decisions, erasures })
+    Ok(Fork { restore, decisions, erasures, log, original })
 }
 
-/// Adds the mirrored erasures to the ledgers, which starting nodes replay, and records the era.
+/// Carries the later changes, adds the erasures to the ledgers, which starting nodes replay, and
+/// records the era.
 pub(crate) async fn finish(
     zone: &ZoneAccess,
     backup: &Backup,
     fork: Fork,
     skip: Option<&Skip>,
 ) -> anyhow::Result<Later> {
-    let Fork { restore, decisions, erasures } = fork;
-    let repeated = Box::pin(decisions.restore(zone, backup, restore.era, &erasures, skip)).await?;
+    let Fork { restore, decisions, erasures, mut log, original } = fork;
+    if log.has_held_objects {
+        let repository = original.as_ref().unwrap_or(&backup.repository);
+        Box::pin(backup.restore_later_files(zone, repository, HELD_OBJECTS)).await?;
+        // They may be encrypted with a later key.
+        if let Some(record) = log.key_record.take() {
+            let restored = retry(|| zone.raw.key_record(zone.zone.id)).await?;
+            zone.raw.swap_key_record(zone.zone.id, restored, record).await?;
+        }
+    }
+    Box::pin(carry::apply(zone, backup, restore.era, &mut log)).await?;
+    let repeated =
+        Box::pin(decisions.restore(zone, backup, restore.era, &erasures, &log, skip)).await?;
     write_erasures(zone, erasures).await?;
     owner::start_incarnation(zone, backup.manifest().writer.lineage, restore.era).await?;
     retry(|| store::restore::record(&*zone.raw, zone.zone.id, restore)).await?;
@@ -224,7 +259,7 @@ async fn read_missing(
     Ok(())
 }
 
-/// Makes the compliance service copy new ledger entries to the repository.
+/// Lists the repository in the ledgers, so that a starting mesh can be compared with it.
 async fn register_mirror(
     zone: &ZoneAccess,
     repository: &Repository,

@@ -45,6 +45,8 @@ pub(crate) struct LaterLog<'a> {
     ends: BTreeMap<ShardId, Position>,
     key_record: Option<Vec<u8>>,
     keys: Option<ZoneKeys>,
+    /// The record that `keys` are from.
+    pub(crate) unlocked_record: Option<Vec<u8>>,
     until_ms: u64,
     ready: VecDeque<Shipped>,
     gaps: BTreeSet<String>,
@@ -70,6 +72,7 @@ impl Backup {
             ends: self.ends().await?,
             key_record: None,
             keys: None,
+            unlocked_record: None,
             until_ms: self.manifest().as_of_ms(),
             ready: VecDeque::new(),
             gaps: BTreeSet::new(),
@@ -272,7 +275,7 @@ impl LaterLog<'_> {
         if let Ok(source) = KeyStore::new(raw.clone(), zone, kms)
             && let Ok(keys) = Box::pin(source.unlock_record(stored)).await
         {
-            self.keys = Some(keys);
+            (self.keys, self.unlocked_record) = (Some(keys), Some(stored.to_vec()));
         }
         self.key_record = record;
     }

@@ -25,11 +25,13 @@
 //! | `snapshot` | restores the backups of 0.3.0 whose rows are in a snapshot of the database |
 //! | `create`, `prune`, `restore`, `contents` | the commands |
 //! | `fork` | raises the epochs of a restored zone, and preserves its erasure ledger |
+//! | `carry` | applies the later changes that a restore must not undo |
 //! | `decisions` | mirrors, expires and restores the other decisions in the ledger |
 //! | [`status`] | records backups and restores in the zone's store |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod carry;
 mod causes;
 mod contents;
 mod create;

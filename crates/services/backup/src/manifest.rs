@@ -236,6 +236,13 @@ async fn check_newest(repository: &Repository) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns whether release 0.2.0 or 0.3.0 wrote the newest backup. Their stamp is the format.
+pub(crate) async fn is_newest_of_first_releases(repository: &Repository) -> anyhow::Result<bool> {
+    let Some(id) = repository.get(LATEST).await? else { return Ok(false) };
+    let manifest = repository.get(&key(&id.escape_ascii().to_string())).await?.unwrap_or_default();
+    Ok(stamp_of(&manifest) == Some(version::FORMAT))
+}
+
 /// Returns the undecoded manifests with their IDs. Skips the IDs that have none.
 async fn read_many(
     repository: &Repository,

@@ -44,6 +44,8 @@ pub struct RestoreOptions {
     /// A lower bound for the new range of epochs.
     pub era: Option<u8>,
     pub skip: Option<Skip>,
+    /// Whether to restore although a part of the later log is missing.
+    pub allows_gaps: bool,
     /// Whether the result will never serve. Nothing is then written to the repository.
     pub is_drill: bool,
     /// Whether the storage may still have the files of the mesh that is being replaced.

@@ -9,6 +9,7 @@ use compliance::backup_owner::{Claim, Identity, OWNERS};
 use store::StoreError;
 use wire::Era;
 
+use crate::log::{self, Stream};
 use crate::manifest::Manifest;
 use crate::options::CreateOptions;
 use crate::repository::{LATEST, Repository};
@@ -79,12 +80,9 @@ pub(crate) async fn claim(
     }
     let (identity, claim) = Box::pin(check_owner(zone, repository)).await?;
     if claim.as_ref().is_none_or(|claim| claim.owner != identity) {
-        if identity.era > Era(0) {
-            // Only a local mesh has a directory.
-            if options.directory.is_none() {
-                Box::pin(check_move(zone, repository, options.supersede.as_deref())).await?;
-            }
-            status::record_takeover(zone, repository).await?;
+        // Only a local mesh has a directory.
+        if identity.era > Era(0) && options.directory.is_none() {
+            Box::pin(check_move(zone, repository, options.supersede.as_deref())).await?;
         }
         let number = claim.map_or(1, |claim| claim.number + 1);
         repository.put_new(&format!("{OWNERS}/{number}"), identity.encode()).await?;
@@ -96,13 +94,20 @@ pub(crate) async fn claim(
 /// Makes a superseded zone the latest incarnation of its lineage, as if it had just been restored.
 async fn take_back(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
     let own = identity(zone).await?;
-    let writers = manifest::all(repository).await?.into_iter().map(|manifest| manifest.writer);
-    let later = writers
-        .chain(repository.claim().await?.map(|claim| claim.owner))
-        .filter(|it| it.lineage == own.lineage && *it != own && it.era >= own.era);
-    let Some(era) = later.map(|it| it.era).max() else { return Ok(()) };
+    let manifests = manifest::all(repository).await?;
+    let mut later = Vec::from_iter(manifests.iter().map(|manifest| manifest.writer));
+    later.extend(repository.claim().await?.map(|claim| claim.owner));
+    later.retain(|it| it.lineage == own.lineage && *it != own && it.era >= own.era);
+    let Some(era) = later.iter().map(|it| it.era).max() else { return Ok(()) };
     ensure!(era < Era::MAX, "the destination has had too many owners: choose a new one");
-    decisions::forget_restores_after(repository, zone.era().await?).await?;
+    // No later restore may select the abandoned history, or take decisions from it.
+    for manifest in manifests.iter().rev().filter(|it| later.contains(&it.writer)) {
+        repository.delete_backup(&manifest.id).await?;
+    }
+    let is_abandoned =
+        |stream: &Stream| later.iter().any(|it| it.incarnation == stream.incarnation);
+    Box::pin(log::delete_streams(repository, is_abandoned)).await?;
+    decisions::forget_foreign(zone, repository).await?;
     Ok(start_incarnation(zone, own.lineage, Era(era.0 + 1)).await?)
 }
 

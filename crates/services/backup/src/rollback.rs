@@ -2,19 +2,16 @@
 //! whole machine was rolled back.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::Duration;
 
 use compliance::backup_owner::Identity;
 use compliance::ledger_mirror;
-use tasks::clock::unix_ms;
 use wire::{Era, Restore};
 
 use crate::decisions::{self, Decisions};
-use crate::fork::{self, LEDGER};
 use crate::manifest::Backup;
 use crate::repository::{Location, Repository};
 use crate::zone::{ZoneAccess, retry};
-use crate::{cut, status};
+use crate::{cut, fork, log, status};
 
 /// The relation of a store to a destination that its ledger lists.
 pub enum Comparison {
@@ -36,11 +33,9 @@ pub struct Destination {
 pub struct Rollback {
     /// Describes what the store lacks, and names the destination.
     pub missing: String,
-    /// Whether that includes messages which a restore would bring back.
-    pub lacks_backup: bool,
     repository: Repository,
     owner: Identity,
-    /// The era and time of the owner's newest intact manifest, or else of its takeover.
+    /// The era and time of the owner's newest intact manifest, if it has one.
     era: Era,
     backup_ms: u64,
 }
@@ -84,8 +79,7 @@ pub async fn destinations(zone: &ZoneAccess) -> anyhow::Result<Vec<Destination>>
     Ok(found.into_iter().map(|(url, keys)| Destination { url, keys }).collect())
 }
 
-/// Checks whether this mesh has written more to a destination than its store shows. `known_ms` is
-/// the time of the last decision that the store has or will repeat.
+/// Checks whether this mesh has written more to a destination than its store shows.
 /// For `copy`, see [`ledger_mirror::registration_prefix`].
 ///
 /// # Errors
@@ -94,7 +88,6 @@ pub async fn compare(
     zone: &ZoneAccess,
     Destination { url, keys }: &Destination,
     copy: u64,
-    known_ms: u64,
 ) -> anyhow::Result<Comparison> {
     let location = url.strip_suffix(&format!("/{}/", zone.zone.name)).unwrap_or(url);
     let root = location.parse::<Location>()?.root(&zone.kms.egress, zone.zone.id).await?;
@@ -104,67 +97,34 @@ pub async fn compare(
     };
     // A copy from before the first backup has no identity yet.
     let identity = retry(|| Identity::read(&*zone.raw, &zone.zone)).await?;
+    // A restored mesh takes the destination over with its first backup.
+    if identity.is_some_and(|own| own.lineage == owner.lineage && own.era > owner.era) {
+        return Ok(Comparison::Current);
+    }
     let prefix = ledger_mirror::registration_prefix(zone.zone.id, owner, copy);
     if identity.is_some_and(|own| own != owner) || !keys.iter().any(|key| key.starts_with(&prefix))
     {
         return Ok(Comparison::Foreign);
     }
     let newest = Backup::newest_unverified(&repository, owner).await?;
-    let (era, backup_ms) = match newest.as_ref().map(Backup::manifest) {
-        Some(manifest) => (manifest.era, manifest.as_of_ms()),
-        // An earlier owner may have mirrored its own decisions until the takeover.
-        None => (owner.era, status::takeover_ms(zone, &repository).await?),
-    };
-    let (missing, lacks_backup) = if let Some(newest) = &newest
+    let manifest = newest.as_ref().map(Backup::manifest);
+    let (era, backup_ms) = manifest.map_or((owner.era, 0), |it| (it.era, it.as_of_ms()));
+    let missing = if let Some(newest) = &newest
         && (identity.is_none() || Box::pin(lacks_backup(zone, newest)).await?)
     {
-        (format!("changes of backup {} in {url}", newest.manifest().id), true)
-    } else if lacks_decisions(zone, &repository, backup_ms, known_ms).await? {
-        (format!("erasures, deletions or other decisions in {url}"), false)
+        format!("changes of backup {} in {url}", newest.manifest().id)
+    } else if Box::pin(log::lacks_shipped(zone, &repository, owner)).await? {
+        format!("changes that have reached {url}")
     } else {
         return Ok(Comparison::Current);
     };
-    let rollback = Rollback { missing, lacks_backup, repository, owner, era, backup_ms };
+    let rollback = Rollback { missing, repository, owner, era, backup_ms };
     Ok(Comparison::Behind(Box::new(rollback)))
 }
 
 async fn lacks_backup(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {
     let (era, backup_era) = (zone.era().await?, backup.manifest().era);
     Ok(era < backup_era || (era == backup_era && !has_frames_of(zone, backup).await?))
-}
-
-/// Neither check is enough alone: the ledgers may have survived the rollback, and the store may have
-/// made later decisions while the destination was unreachable.
-async fn lacks_decisions(
-    zone: &ZoneAccess,
-    repository: &Repository,
-    backup_ms: u64,
-    known_ms: u64,
-) -> anyhow::Result<bool> {
-    let mut keys = BTreeSet::from_iter(repository.list(LEDGER).await?);
-    keys.retain(|key| decided_ms(key) > Some(backup_ms));
-    if keys.iter().any(|key| decided_ms(key) > Some(known_ms)) {
-        return Ok(true);
-    }
-    for ledger in &zone.ledgers {
-        for object in ledger.list(&LEDGER.into()).await? {
-            keys.remove::<str>(object.location.as_ref());
-        }
-    }
-    // Backups to another destination delete older decisions from the ledgers.
-    let age = |ts_ms: u64| Duration::from_millis(unix_ms().saturating_sub(ts_ms));
-    Ok(keys
-        .iter()
-        .filter_map(|key| decided_ms(key))
-        .any(|ts_ms| age(ts_ms) < zone.zone.backups_kept))
-}
-
-/// Returns the time in the key of an erasure or of other decisions.
-fn decided_ms(key: &str) -> Option<u64> {
-    if let Some(erasure) = key.strip_suffix(".json") {
-        return erasure.rsplit('.').next()?.parse().ok();
-    }
-    compliance::decisions::time_of(key).filter(|_| !decisions::is_marker(key))
 }
 
 pub(crate) async fn has_frames_of(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<bool> {

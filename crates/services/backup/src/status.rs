@@ -8,20 +8,17 @@ use anyhow::ensure;
 use compliance::backup_owner::status_shard;
 use compliance::backup_state::LAST_BACKUP;
 use store::{Mark, Store, StoreError, shipping};
-use tasks::clock::{unix_ms, unix_time};
+use tasks::clock::unix_time;
 use topology::world::Zone;
 use wire::{Epoch, Position, Slot};
 
 use crate::manifest::Backup;
-use crate::repository::Repository;
 use crate::segment::checksum;
 use crate::zone::{ZoneAccess, retry};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
 /// Its epoch is the [`Phase`], and its slot identifies the backup.
 const RESTORE: &str = "restore";
-/// A time in milliseconds does not fit in a slot on CQL, so the epoch holds its high bits.
-const MS_PER_EPOCH: u64 = 1 << 36;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -130,28 +127,6 @@ pub(crate) async fn record_checkpoints(
 ) -> Result<(), StoreError> {
     let at = Position { epoch: Epoch(0), slot: Slot(count) };
     write(&*zone.raw, &zone.zone, &format!("{id}-progress"), at).await
-}
-
-fn takeover_mark(repository: &Repository) -> String {
-    format!("takeover-{}", checksum(repository.describe("").as_bytes()))
-}
-
-/// Returns when this restored store claimed a repository, or 0 if it did not.
-pub(crate) async fn takeover_ms(
-    zone: &ZoneAccess,
-    repository: &Repository,
-) -> Result<u64, StoreError> {
-    let at = read(&*zone.raw, &zone.zone, &takeover_mark(repository)).await?;
-    Ok(at.epoch.0 * MS_PER_EPOCH + at.slot.0)
-}
-
-pub(crate) async fn record_takeover(
-    zone: &ZoneAccess,
-    repository: &Repository,
-) -> Result<(), StoreError> {
-    let now_ms = unix_ms();
-    let at = Position { epoch: Epoch(now_ms / MS_PER_EPOCH), slot: Slot(now_ms % MS_PER_EPOCH) };
-    write(&*zone.raw, &zone.zone, &takeover_mark(repository), at).await
 }
 
 /// Checks that the zone is not partly restored.

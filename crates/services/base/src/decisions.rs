@@ -1,15 +1,12 @@
-//! The decisions that a restore must not undo. The compliance service writes them to the ledger, and
-//! repeats those that a backup lacks.
+//! The entries of the ledger. The compliance service writes those of erasures, legal holds and
+//! retention policies. Only releases 0.2.0 and 0.3.0 wrote the others, which a restore of their
+//! backups repeats. **Add no kind**: a restore takes every other later change from the shipped log.
 //!
 //! The ledger is neither encrypted nor purged, so a decision must never contain a user id, a device
 //! id, a readable secret or message content.
 
-use std::time::Duration;
-
-use boxed_async::boxed_async;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use shard_client::calls;
 use topology::World;
 use wire::change::{
     HistoryVisibility, JoinPolicy, PostPolicy, RestrictionKind, Role, StreamPosition,
@@ -17,19 +14,10 @@ use wire::change::{
 use wire::command::Refusal;
 use wire::person::{PushPreview, ShowPresence};
 use wire::revocation::{AccountScope, TokenRevocation};
-use wire::service::CallHead;
 use wire::{ConversationId, ErrorCode, InviteKey, Subject, TenantId, UserId};
 
-use crate::context::ServiceContext;
-
-/// The operation of the compliance service that records an [`Entry`].
-pub const RECORD_OPERATION: &str = "decisions.record.admin";
 /// The operation with which a service is asked to repeat one of its own entries.
 pub const REPEAT_OPERATION: &str = "decisions.repeat.admin";
-/// Passes an entry through the shard log while the compliance service is unavailable.
-pub const OUTBOX_TABLE: &str = "decision-outbox";
-const OUTBOX_KEY: &str = "entry";
-const RECORD_TIMEOUT: Duration = Duration::from_secs(6);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
@@ -301,28 +289,4 @@ impl Decision {
             },
         }
     }
-}
-
-/// Records a service's decision. Call it before responding, and before a deletion whose retry would
-/// find nothing to record. Repeating the call with the same arguments has no effect.
-#[boxed_async]
-pub async fn record(
-    context: &ServiceContext,
-    tenant: &TenantId,
-    ts_ms: u64,
-    decision: Decision,
-) -> Result<(), Refusal> {
-    let entry = Entry { ts_ms, position: None, decision };
-    if context.is_offered("compliance") {
-        let head = CallHead::new("compliance", RECORD_OPERATION, tenant.clone());
-        let body = serde_json::to_vec(&entry).expect("plain data in memory always serializes");
-        let call = context.call(head, calls::body(body));
-        if matches!(tokio::time::timeout(RECORD_TIMEOUT, call).await, Ok(Ok(_))) {
-            return Ok(());
-        }
-    }
-    // A revocation must not depend on another service. The log keeps the value after its deletion.
-    let outbox = context.table(tenant, OUTBOX_TABLE);
-    outbox.put(OUTBOX_KEY, &entry).await?;
-    outbox.delete(OUTBOX_KEY).await
 }

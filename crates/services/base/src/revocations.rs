@@ -10,7 +10,6 @@ use wire::revocation::{Cutoffs, FIRST_GENERATION, TokenRevocation, next_number};
 use wire::{Part, Subject, TenantId};
 
 use crate::context::ServiceContext;
-use crate::decisions::{self, Decision};
 use crate::table::Table;
 
 /// The table whose values are the name and the version of each partition in use.
@@ -25,7 +24,7 @@ pub fn locate(partition: &str) -> Option<(String, Part)> {
     Some((table_name(number.parse().ok()?), Part(part.parse().ok()?)))
 }
 
-/// Numbers a new revocation, stores it and records it for a restore. Retrying is safe.
+/// Numbers a new revocation, and stores it. Retrying is safe.
 #[boxed_async]
 pub async fn issue(
     context: &ServiceContext,
@@ -34,13 +33,7 @@ pub async fn issue(
 ) -> Result<TokenRevocation, Refusal> {
     let last = generation(context, tenant, &revocation.subject).await? - 1;
     revocation.number = next_number(last, unix_ms());
-    // An outage of the ledger must not delay the effect.
-    let decision = Decision::TokenRevocation(revocation.clone());
-    let (added, recorded) = tokio::join!(
-        add(context, tenant, &revocation),
-        decisions::record(context, tenant, unix_ms(), decision),
-    );
-    added.and(recorded).map(|()| revocation)
+    add(context, tenant, &revocation).await.map(|()| revocation)
 }
 
 /// Returns the generation of a credential that the user is given now.

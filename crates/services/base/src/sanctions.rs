@@ -1,5 +1,5 @@
-//! Imposes and lifts [suspensions and deactivations](crate::suspensions), with their records for the
-//! audit log and for a restore. Every step is idempotent, so a request that has failed can be repeated.
+//! Imposes and lifts [suspensions and deactivations](crate::suspensions), with their audit
+//! entries. Every step is idempotent, so a request that has failed can be repeated.
 
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use wire::command::{Actor, Refusal};
 use wire::{TenantId, UserId};
 
 use crate::context::ServiceContext;
-use crate::decisions::{self, Decision, Person};
 use crate::succession::Succession;
 use crate::suspensions::{Deactivation, Suspension, Suspensions};
 use crate::{audit, staff};
@@ -25,15 +24,12 @@ pub async fn impose(
     actor: &Actor,
     suspension: &Suspension,
 ) -> Result<(), Refusal> {
-    let &Suspension { ref user_id, ref reason, ts_ms, until_ms, .. } = suspension;
+    let &Suspension { ref user_id, ref reason, until_ms, .. } = suspension;
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
     let suspensions = Suspensions::new(context, &actor.tenant);
     let suspend = suspensions.suspend(suspension, context.now(&actor.tenant).timeline.stretch());
     let suspend = Box::pin(audit::perform(context, actor, "user.suspend", detail, suspend));
     staff::unless_last_admin(context, &actor.tenant, user_id, suspend).await?;
-    let user = person(context, actor, user_id)?;
-    let decision = Decision::Suspension { user, until_ms, deactivated: false };
-    decisions::record(context, &actor.tenant, ts_ms, decision).await?;
     pass_on_groups(context, actor, user_id).await;
     Ok(())
 }
@@ -43,10 +39,7 @@ pub async fn impose(
 pub async fn lift(context: &ServiceContext, actor: &Actor, user: &UserId) -> Result<(), Refusal> {
     let suspensions = Suspensions::new(context, &actor.tenant);
     let lift = suspensions.change(user, |bars| bars.suspension = None);
-    audit::perform(context, actor, "user.reinstate", json!({"user_id": user}), lift).await?;
-    let user = person(context, actor, user)?;
-    let decision = Decision::Reinstatement { user, keeps_deactivation: true };
-    decisions::record(context, &actor.tenant, unix_ms(), decision).await
+    audit::perform(context, actor, "user.reinstate", json!({"user_id": user}), lift).await
 }
 
 /// Deactivates an account. Returns `conflict` for the last admin.
@@ -62,14 +55,12 @@ pub async fn deactivate(
     let detail = json!({"user_id": user});
     let store = Box::pin(audit::perform(context, admin, "account.deactivate", detail, store));
     staff::unless_last_admin(context, &admin.tenant, user, store).await?;
-    let decision = Decision::Deactivation { user: person(context, admin, user)? };
-    decisions::record(context, &admin.tenant, deactivation.ts_ms, decision).await?;
     pass_on_groups(context, admin, user).await;
     Ok(())
 }
 
 /// Deactivates the user of a deleted bot, so that nobody can find, add or message it. Its name stays on
-/// its messages. The deletion has its own records for the audit log and for a restore.
+/// its messages. The deletion has its own audit entry.
 #[boxed_async]
 pub async fn retire_bot(
     context: &ServiceContext,
@@ -91,9 +82,7 @@ pub async fn reactivate(
 ) -> Result<(), Refusal> {
     let suspensions = Suspensions::new(context, &admin.tenant);
     let store = suspensions.change(user, |bars| bars.deactivation = None);
-    audit::perform(context, admin, "account.reactivate", json!({"user_id": user}), store).await?;
-    let decision = Decision::Reactivation { user: person(context, admin, user)? };
-    decisions::record(context, &admin.tenant, unix_ms(), decision).await
+    audit::perform(context, admin, "account.reactivate", json!({"user_id": user}), store).await
 }
 
 /// The user is out, which must not appear to fail because one group is unavailable. The moderation
@@ -101,9 +90,4 @@ pub async fn reactivate(
 async fn pass_on_groups(context: &ServiceContext, actor: &Actor, user: &UserId) {
     let succession = Succession::new(context, &actor.tenant, user);
     _ = tokio::time::timeout(SUCCESSION_WAIT, succession.appoint_all()).await;
-}
-
-fn person(context: &ServiceContext, actor: &Actor, user: &UserId) -> Result<Person, Refusal> {
-    let subject = Suspension::subject_of(&actor.tenant, user);
-    Ok(Person { subject, ..Person::new(&context.world, &actor.tenant, user)? })
 }

@@ -75,13 +75,14 @@ fn key(segment: u32) -> String {
     format!("{PREFIX}{segment:06}")
 }
 
-/// Like [`TableIndex::tenants`], for one row of the zone's table. It needs no shard owner.
+/// Like [`TableIndex::tenants`], for one row of the zone's table. It needs no shard owner. `None`
+/// selects every table.
 #[must_use]
-pub fn tenants_in_row(row: &wire::change::Stored, table: &str) -> Vec<TenantId> {
+pub fn tenants_in_row(row: &wire::change::Stored, table: Option<&str>) -> Vec<TenantId> {
     let value = row.value.as_deref().filter(|_| row.key.starts_with(PREFIX));
     let entries = value.and_then(|value| serde_json::from_slice::<Vec<Entry>>(value).ok());
-    let matching = entries.into_iter().flatten().filter(|(_, name)| name == family(table));
-    matching.map(|(tenant, _)| tenant).collect()
+    let is_selected = |(_, name): &Entry| table.is_none_or(|table| name == family(table));
+    entries.into_iter().flatten().filter(is_selected).map(|(tenant, _)| tenant).collect()
 }
 
 #[boxed_async]

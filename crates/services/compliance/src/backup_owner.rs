@@ -1,7 +1,6 @@
 //! The identity of a mesh, and the claims that name the owner of a backup destination.
 //!
-//! `hearth backup create` writes the claims, and the ledger mirror checks them. The object
-//! `ZONE/owners/N` with the highest number names the owner.
+//! The object `ZONE/owners/N` with the highest number names the owner.
 
 use bytes::Bytes;
 use conversation::shard::{FenceMode, Nonce};

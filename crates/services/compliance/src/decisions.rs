@@ -1,4 +1,5 @@
-//! Writes [decisions](service::decisions) to the ledger of every region and to its mirrors.
+//! Writes [decisions](service::decisions) to the ledger of every region. They forbid or delay a job
+//! that destroys data, so they must also outlive a store whose loss is accepted.
 //!
 //! | key | content |
 //! |---|---|
@@ -6,9 +7,6 @@
 //! | `ledger/restores.zN/TENANT/TIME-HASH.entry` | a [`RestoreMarker`] |
 //!
 //! Objects never change, and their keys contain their checksums, so ledgers merge by copying.
-
-mod recorder;
-pub(crate) mod settings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,7 +18,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use service::decisions::{Decision, Entry, RECORD_OPERATION};
+use service::decisions::{Decision, Entry};
 use service::{Call, Reply, bad_request};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
@@ -28,12 +26,11 @@ use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::{ErrorCode, RegionId, Subject, TenantId, ZoneId};
 
-pub(crate) use self::recorder::Recorder;
 use crate::archive::{collect, prefix};
 use crate::backup_owner::Identity;
 use crate::clock::Clock;
 use crate::erasure_queue::{ErasureId, Request};
-use crate::{Shared, ledger_mirror, witness};
+use crate::{Shared, jobs, ledger_mirror, witness};
 
 /// Decisions from this long before a backup are examined too, because clocks differ and a backup
 /// may have read a replica that was behind.
@@ -54,6 +51,9 @@ pub struct RestoreMarker {
     pub restored_ms: u64,
     pub backup_id: String,
     pub backup_ms: u64,
+    /// The end of the later log, whose changes the restore has carried forward.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub carried_until_ms: Option<u64>,
     pub era: u8,
     pub repeated: Counts,
     /// The erasures that had taken effect, and that this restore cancels. Their
@@ -175,30 +175,33 @@ impl Default for Writes {
 }
 
 pub(crate) async fn call(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
-    let unsupported = call.unsupported();
-    let (tenant, body) = (&call.head.tenant, collect(call.body).await?);
-    match call.head.operation.as_str() {
-        RECORD_OPERATION => {
-            let entry = serde_json::from_slice(&body).map_err(bad_request)?;
-            write(shared, tenant, &[entry]).await?;
-        }
-        WRITE_OPERATION => write_local(shared, tenant, body).await?,
-        _ => return Err(unsupported),
+    if call.head.operation != WRITE_OPERATION {
+        return Err(call.unsupported());
     }
+    write_local(shared, &call.head.tenant, collect(call.body).await?).await?;
     Ok(Reply::empty())
 }
 
-/// Succeeds if any region has the entries, because a restore merges all ledgers and the mirror.
+/// Writes a decision to the ledgers. Idempotent. The store and its shipped log have the decision
+/// too, so an outage of every ledger is only reported.
+#[boxed_async]
+pub(crate) async fn record(shared: &Shared, tenant: &TenantId, ts_ms: u64, decision: Decision) {
+    if let Err(error) = write(shared, tenant, &[Entry { ts_ms, position: None, decision }]).await {
+        jobs::report("decisions", tenant, &error);
+    }
+}
+
+/// Succeeds if any region has the entries, because a restore merges all ledgers.
 #[boxed_async]
 async fn write(shared: &Shared, tenant: &TenantId, entries: &[Entry]) -> Result<(), Refusal> {
     let _permit = shared.ledger_writes.0.acquire().await;
     let body = serde_json::to_vec(entries).expect("plain data in memory always serializes");
     let failed = write_everywhere(shared, tenant, WRITE_OPERATION, body.into()).await?;
+    for region in &failed {
+        witness::decision(shared, tenant, last_ms(entries), Some(*region)).await;
+    }
     if failed.len() == shared.zone_of(tenant)?.regions.len() {
         return Err(Refusal::new(ErrorCode::HomeUnavailable, "no ledger can be written"));
-    }
-    for region in failed {
-        witness::decision(shared, tenant, last_ms(entries), Some(region)).await;
     }
     Ok(())
 }
@@ -238,10 +241,9 @@ async fn write_local(shared: &Shared, tenant: &TenantId, content: Bytes) -> Resu
     }
     let ts_ms = last_ms(&entries);
     let key = key(&Area::Decisions.of_tenant(zone.id, tenant), ts_ms, &content);
-    let ledger = shared.ledgers.of(tenant).await?;
-    ledger.put(&key, content.clone()).await?;
+    shared.ledgers.of(tenant).await?.put(&key, content).await?;
     witness::decision(shared, tenant, ts_ms, None).await;
-    ledger_mirror::write(shared, tenant, &ledger, &key, content).await
+    Ok(())
 }
 
 /// Only the store can rule a backup out, because this ledger may be new, or unknown to the command.

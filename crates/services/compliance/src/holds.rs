@@ -5,7 +5,7 @@
 //! |---|---|
 //! | [`api`] | places, lists and releases holds |
 //! | [`job`] | takes a hold through its phases |
-//! | [`ledger`] | carries holds and releases across a restore |
+//! | [`ledger`] | carries holds and releases across an accepted loss |
 //! | [`index`] | records which conversations a hold covers |
 //! | [`whole_tenant`] | covers all conversations of a tenant without listing them |
 //! | [`snapshot`] | copies what a conversation contains now |
@@ -54,7 +54,7 @@ pub(crate) const JOB: Job =
 
 /// Marks a hold whose release is complete. A copy is deleted only on such positive evidence, never
 /// because its hold is missing, as it may be after a restore.
-const RELEASED_PREFIX: &str = "released/";
+pub(crate) const RELEASED_PREFIX: &str = "released/";
 /// The lifetime of a cached list of holds. Each phase of a hold lasts at least as long.
 const LIST_TTL: Duration = Duration::from_secs(1);
 

@@ -1,44 +1,21 @@
-//! Copies of the erasure ledger beside the backups. An erasure that follows the last backup then
-//! survives the loss of every region. `hearth backup` registers its destination in the ledgers.
-//! Only the [owner](crate::backup_owner) of a destination writes to it.
+//! The layout of the ledger's copy beside the backups, which each full backup completes. It keeps the
+//! erasures after the log that shows them has been pruned. A backup also registers its destination in
+//! the ledgers, so that an older copy of a data directory can be compared with it.
 
-mod destinations;
-mod retries;
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
-
-use boxed_async::boxed_async;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use futures_util::future::join_all;
-use objects::Path;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
-use tokio::time::timeout;
 use wire::command::Refusal;
-use wire::{ErrorCode, TenantId, ZoneId};
+use wire::{TenantId, ZoneId};
 
-pub(crate) use self::destinations::Published;
-pub(crate) use self::retries::Unmirrored;
-pub(crate) use self::retries::resume;
 use crate::archive::{Archive, prefix};
-use crate::backup_owner::{Claim, Identity};
+use crate::backup_owner::Identity;
 use crate::erasure_queue::Request;
-use crate::{Shared, jobs};
 
 /// The directory of a destination that has a second copy of each object written between backups.
 /// No manifest lists such an object yet, so only the copy reveals its loss.
 pub const SPARES: &str = "spares";
-
-/// Shorter than the timeout of the call that writes a region's ledger.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
-
-pub(crate) fn start(shared: &Arc<Shared>) {
-    destinations::start(shared);
-    retries::start(shared);
-}
 
 /// Returns the directory of a tenant's entries, in a ledger and in a mirror.
 #[must_use]
@@ -91,79 +68,4 @@ pub(crate) fn encode(request: &Request) -> Bytes {
     let sha256 = HEXLOWER.encode(&Sha256::digest(fields));
     let json = serde_json::to_vec(&Entry { request, sha256 });
     json.expect("plain data in memory always serializes").into()
-}
-
-/// Copies an entry to the mirrors. An unreachable destination must not block a decision, so a
-/// failed copy is only reported and [retried](retries).
-#[boxed_async]
-pub(crate) async fn write(
-    shared: &Shared,
-    tenant: &TenantId,
-    ledger: &Archive,
-    key: &str,
-    entry: Bytes,
-) -> Result<(), Refusal> {
-    let Err(error) = try_write(shared, tenant, ledger, key, &entry).await else { return Ok(()) };
-    jobs::report("erasure-ledger", tenant, &error);
-    retries::add(shared, tenant, ledger, key).await
-}
-
-async fn try_write(
-    shared: &Shared,
-    tenant: &TenantId,
-    ledger: &Archive,
-    key: &str,
-    entry: &Bytes,
-) -> Result<(), Refusal> {
-    let Some(zone) = shared.context.world.zone_of(tenant) else {
-        return Ok(());
-    };
-    let copy = |(url, identity): (String, Identity)| async move {
-        let written = write_to(shared, zone.id, identity, &url, key, entry.clone()).await;
-        written.map_err(|error| failed(&format!("{url}: {error}")))
-    };
-    let copy_all = async {
-        let mut mirrors = destinations::of(shared, ledger, zone).await?;
-        if mirrors.is_empty() {
-            return Ok(());
-        }
-        let identity = Identity::read(&*shared.context.store, zone).await;
-        let Some(identity) = identity.map_err(|error| failed(&error.to_string()))? else {
-            return Ok(());
-        };
-        let own = registration_prefix(zone.id, identity, shared.config.copy);
-        mirrors.retain(|it| it.key.starts_with(&own));
-        let recent: Vec<_> = mirrors.into_iter().map(|it| (it.url, identity)).collect();
-        join_all(recent.into_iter().map(copy)).await.into_iter().collect::<Result<(), Refusal>>()
-    };
-    let copied = timeout(WRITE_TIMEOUT, Box::pin(copy_all)).await;
-    copied.unwrap_or_else(|_| Err(failed("timed out")))
-}
-
-async fn write_to(
-    shared: &Shared,
-    zone: ZoneId,
-    identity: Identity,
-    url: &str,
-    key: &str,
-    entry: Bytes,
-) -> Result<(), String> {
-    let options = BTreeMap::new();
-    let (storage, root) = objects::open_url(url, &options, &shared.context.egress, zone).await?;
-    let claim = Claim::read(&storage, &root).await.map_err(|error| error.message)?;
-    let claim = claim.ok_or("the destination has no owner")?;
-    if claim.owner != identity {
-        tracing::warn!(url, "another mesh has taken over a backup destination, not mirroring");
-        return Ok(());
-    }
-    for key in [format!("{root}/{key}"), format!("{root}/{SPARES}/{key}")] {
-        let key = Path::parse(key).map_err(|error| error.to_string())?;
-        let writer = storage.writer(key, "application/json", "attachment");
-        writer.using_reserve().put(entry.clone()).await.map_err(|error| error.to_string())?;
-    }
-    Ok(())
-}
-
-fn failed(cause: &str) -> Refusal {
-    Refusal::new(ErrorCode::Internal, format!("failed to copy the ledger to the backups: {cause}"))
 }

@@ -19,6 +19,7 @@ mod history;
 mod holds;
 pub mod inventory;
 mod jobs;
+pub mod later;
 pub mod ledger_mirror;
 mod mutants;
 mod purge;
@@ -35,6 +36,7 @@ pub mod timeline;
 mod unknown_users;
 pub mod upkeep;
 mod verify;
+mod watcher;
 pub mod witness;
 mod zone_scan;
 
@@ -77,8 +79,6 @@ config::section! {
         ledger_parent: Option<PathBuf> = None,
         /// The directories that record the times of decisions. Only a local mesh has them.
         witnesses: Vec<PathBuf> = Vec::new(),
-        /// See [`ledger_mirror::registration_prefix`].
-        copy: u64 = 0,
         /// When each tenant's store last started after a rollback or an accepted loss, in Unix
         /// milliseconds.
         losses: BTreeMap<wire::TenantId, u64> = BTreeMap::new(),
@@ -106,8 +106,6 @@ pub(crate) struct Shared {
     visits: retention::Visits,
     signer: signing::Signer,
     restores: restores::Unchecked,
-    unmirrored: ledger_mirror::Unmirrored,
-    destinations: ledger_mirror::Published,
     ledger_writes: decisions::Writes,
 }
 
@@ -130,8 +128,6 @@ impl Shared {
             visits: retention::Visits::default(),
             signer: signing::Signer::default(),
             restores: restores::Unchecked::default(),
-            unmirrored: ledger_mirror::Unmirrored::default(),
-            destinations: ledger_mirror::Published::default(),
             ledger_writes: decisions::Writes::default(),
         })
     }
@@ -183,11 +179,10 @@ pub async fn start(context: ServiceContext, config: Config) -> Result<Service, S
     let ledgers = archive::Archives::new(&context, &config, Scope::Ledger)?;
     let shared = Shared::new(context, config, archives, ledgers);
     startup::start(&shared);
-    ledger_mirror::start(&shared);
     purge::start(&shared);
     let service = Service::new().handler(api::Api(shared.clone()));
-    let recording = shared.clone();
-    let service = service.consumer(move || decisions::Recorder::new(recording.clone()));
+    let watching = shared.clone();
+    let service = service.consumer(move || watcher::Watcher(watching.clone()));
     let checking = shared.clone();
     let service = service.consumer(move || erasure::LateMentions(checking.clone()));
     let indexing = shared.clone();

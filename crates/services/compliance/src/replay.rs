@@ -1,6 +1,9 @@
 //! Repeats the [decisions](crate::decisions) that followed a restored backup, before the edges serve
 //! the tenant. One node does this under a lease, because two would interleave their decisions.
 //! Every step is idempotent, so an interrupted replay starts from the beginning.
+//!
+//! The restore itself has [carried](crate::later) the later changes of conversations and tables. The
+//! steps for those serve only the ledgers of releases 0.2.0 and 0.3.0.
 
 mod conversations;
 mod deferred;
@@ -8,6 +11,7 @@ mod devices;
 mod locks;
 mod loss;
 mod owners;
+mod settings;
 mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +23,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use service::audit;
-use service::decisions::{Decision, Entry};
+use service::decisions::{Action, Decision, Entry};
 use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -99,7 +103,7 @@ impl Replay<'_> {
                 self.run(&markers, last, done_ms).await?;
             }
             if lost_ms > Some(done_ms) {
-                self.recover_from_loss(&markers, done_ms).await?;
+                self.recover_from_loss(&markers).await?;
             }
             Ok::<(), Refusal>(())
         };
@@ -168,8 +172,16 @@ impl Replay<'_> {
         let backup_ms = markers.iter().map(|it| it.backup_ms).min().unwrap_or_default();
         // Repeating that replay would undo the changes that followed it.
         let since_ms = backup_ms.saturating_sub(OVERLAP_MS).max(done_ms.min(backup_ms));
-        let entries = self.prepare(all, since_ms).await?;
-        Box::pin(retention::restart_grace(shared, tenant, backup_ms)).await?;
+        let mut entries = self.prepare(all, since_ms).await?;
+        // A change that is repeated out of order could undo a later one that was carried.
+        let carried_ms = markers.iter().map(|it| it.carried_until_ms).min().flatten();
+        entries.retain(|entry| Some(entry.ts_ms) > carried_ms || is_timeless(entry));
+        let known_ms = markers.iter().filter_map(|it| it.skipped_since_ms).chain(carried_ms).min();
+        Box::pin(retention::restart_grace(shared, tenant, known_ms.unwrap_or(backup_ms))).await?;
+        if markers.iter().any(|it| it.carried_until_ms.is_some()) {
+            // Notes carry blocks to the direct conversations, and removals to the inboxes.
+            history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
+        }
         let skipped = self.apply_all(&entries).await?;
         Grace::new(shared, tenant).restart().await?;
         for marker in markers {
@@ -268,12 +280,6 @@ impl Replay<'_> {
         let caches_expired = sleep(if is_cached { CACHE_LAG } else { Duration::ZERO });
         // Notes carry blocks to the direct conversations, and removals to the inboxes.
         history::wait_for_consumer(shared, tenant, history::INBOX_CONSUMER).await?;
-        // The recorder omits the repeated changes only while the lease is held.
-        let recorded = || async {
-            history::wait_for_consumer(shared, tenant, decisions::Recorder::NAME).await?;
-            Ok::<(), Refusal>(())
-        };
-        retry(shared, TABLE, tenant, recorded).await;
         caches_expired.await;
         Ok(skipped)
     }
@@ -342,6 +348,14 @@ fn is_same_run(a: &Entry, b: &Entry) -> bool {
         )
     };
     is_barrier(a) == is_barrier(b)
+}
+
+/// Returns whether a decision is safe to repeat at any time. Those of services yield to later ones.
+fn is_timeless(entry: &Entry) -> bool {
+    let Decision::Conversation { action, .. } = &entry.decision else {
+        return entry.position.is_none();
+    };
+    matches!(action, Action::Delete { .. } | Action::RevokeInvite { .. })
 }
 
 fn is_final(error: &Refusal) -> bool {

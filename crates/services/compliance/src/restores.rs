@@ -12,7 +12,7 @@ use service::losses::{self, Loss};
 use tokio::sync::watch;
 use wire::change::{Change, Event, UserEvent};
 use wire::command::Refusal;
-use wire::{ConversationId, ConversationKind, Era, ErrorCode, TenantId, UserId, ZoneId};
+use wire::{ConversationId, ConversationKind, Era, ErrorCode, TenantId, ZoneId};
 
 use crate::{Shared, jobs};
 
@@ -165,11 +165,6 @@ pub(crate) fn unknown_erasure(change: &Change) -> Option<ConversationId> {
     let is_first = change.conversation.kind == ConversationKind::User && change.ver == 1;
     (is_first && Era::of(change.epoch) > Era(0) && matches!(change.event, Event::Closed(_)))
         .then_some(change.conversation)
-}
-
-/// Returns the reserved id that owns a group in place of users whom the backup does not know.
-pub(crate) fn stand_in() -> UserId {
-    UserId::new(format!("{}owner", UserId::ERASED)).expect("a short ASCII id is valid")
 }
 
 /// Marks a user's deferred decisions as due. `known` is a conversation that names their tenant.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use service::decisions::{self, Decision};
+use service::decisions::Decision;
 use service::{Call, Reply, audit, bad_request};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
@@ -20,9 +20,9 @@ use wire::{ErrorCode, TenantId, UserId};
 pub(crate) use self::index::Indexer;
 use self::policy::Policy;
 pub(crate) use self::sweep::{Expiry, Visits, repeat_expiry};
-use crate::Shared;
 use crate::clock::Clock;
 use crate::jobs::{Job, Outcome};
+use crate::{Shared, decisions};
 
 const TABLE: &str = "retention";
 const KEY: &str = "policy";
@@ -133,9 +133,9 @@ impl Schedule {
     }
 
     /// Records the policy in the ledger. Idempotent.
-    async fn record(&self, shared: &Shared, tenant: &TenantId) -> Result<(), Refusal> {
+    async fn record(&self, shared: &Shared, tenant: &TenantId) {
         let decision = Decision::Retention { policy: json!(self.policy) };
-        decisions::record(&shared.context, tenant, self.requested_ms, decision).await
+        decisions::record(shared, tenant, self.requested_ms, decision).await;
     }
 
     /// Writes the queued audit entries and removes them from the stored schedule. Idempotent.
@@ -161,7 +161,7 @@ async fn publish(shared: Arc<Shared>, tenant: TenantId) -> Outcome {
     crate::restores::replayed(&shared, &tenant).await?;
     let schedule = Schedule::load(&shared, &tenant).await?;
     if !schedule.unaudited.is_empty() {
-        schedule.record(&shared, &tenant).await?;
+        schedule.record(&shared, &tenant).await;
     }
     Box::pin(schedule.audit(&shared, &tenant)).await?;
     if schedule.has_limit() {
@@ -194,7 +194,7 @@ async fn set(shared: &Shared, mut call: Call) -> Result<Schedule, Refusal> {
     };
     let table = context.table(&actor.tenant, TABLE);
     let schedule = table.update(KEY, replace).await?.unwrap_or_default();
-    schedule.record(shared, &actor.tenant).await?;
+    schedule.record(shared, &actor.tenant).await;
     // The job retries a failure.
     let _ = Box::pin(schedule.audit(shared, &actor.tenant)).await;
     Ok(schedule)
@@ -219,15 +219,15 @@ pub(crate) async fn repeat(
     shared.context.table(tenant, TABLE).update(KEY, replace).await.map(drop)
 }
 
-/// Starts the grace period again if it had not ended at the time of the restored backup.
+/// Starts the grace period again if it had not ended at `known_ms`, where the restored history ends.
 pub(crate) async fn restart_grace(
     shared: &Shared,
     tenant: &TenantId,
-    backup_ms: u64,
+    known_ms: u64,
 ) -> Result<(), Refusal> {
     let effective_ms = unix_ms() + grace_ms(shared, tenant)?;
     let restart = |old: Schedule| {
-        let was_pending = old.previous.is_some() && old.effective_ms > backup_ms;
+        let was_pending = old.previous.is_some() && old.effective_ms > known_ms;
         if was_pending { Schedule { effective_ms, ..old } } else { old }
     };
     shared.context.table(tenant, TABLE).update(KEY, |old| Ok(old.map(restart))).await.map(drop)

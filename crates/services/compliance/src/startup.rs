@@ -16,7 +16,7 @@ use wire::{TenantId, ZoneId};
 
 use crate::decisions::Area;
 use crate::zone_scan::unreadable;
-use crate::{Shared, erasure, jobs, ledger_mirror, replay};
+use crate::{Shared, erasure, jobs, replay};
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(3_600);
 const MARK_RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -62,7 +62,6 @@ async fn check(shared: Arc<Shared>, zone: ZoneId) {
     // Each tenant is withheld before its zone no longer is.
     let checked = erasure::check_ledgers(&shared, &tenants);
     shared.restores.narrow(zone, &tenants);
-    ledger_mirror::resume(&shared, &tenants);
     replay::start(&shared, tenants);
     checked.await;
 }
@@ -127,5 +126,7 @@ async fn with_erasures(shared: &Shared, zone: ZoneId) -> Result<Vec<TenantId>, R
         Ok(Err(_)) | Err(_) => store.local().conversation(id).await.map_err(unreadable)?,
     };
     let entries = rows.unwrap_or_default().entries.into_iter();
-    Ok(entries.flat_map(|row| table_index::tenants_in_row(&row.stored, LateJoin::TABLE)).collect())
+    Ok(entries
+        .flat_map(|row| table_index::tenants_in_row(&row.stored, Some(LateJoin::TABLE)))
+        .collect())
 }

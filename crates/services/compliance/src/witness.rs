@@ -2,12 +2,13 @@
 //! A local mesh compares them with an older copy before it starts from one.
 //!
 //! Each erasure and legal hold has a file. Other decisions are frequent, so only the last one of
-//! each day and zone keeps its file. It shows whether a ledger was rolled back too.
+//! each day and zone keeps its file. It shows whether a ledger was rolled back too. Deletions and
+//! losses of access are in no ledger, so their last one has a file of its own.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use wire::{RegionId, TenantId};
+use wire::{RegionId, TenantId, ZoneId};
 
 use crate::Shared;
 
@@ -17,12 +18,20 @@ pub const DIRECTORY: &str = "decisions.witness";
 pub const HOLD_PREFIX: &str = "hold-";
 /// Starts the name of the file of a day's last decision.
 pub const DAY_PREFIX: &str = "day-";
+/// Ends the source in the name of such a file if no ledger has its decision.
+const LOG: &str = "log";
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// Returns the time in the name of any file.
 #[must_use]
 pub fn time_of(name: &str) -> Option<u64> {
     name.rsplit('-').next()?.parse().ok()
+}
+
+/// Returns whether a file records a change that only the store and its shipped log have.
+#[must_use]
+pub fn is_of_log(name: &str) -> bool {
+    name.rsplit('-').nth(1).is_some_and(|source| source.ends_with(LOG))
 }
 
 pub(crate) async fn erasure(shared: &Shared, tenant: &TenantId, effective_ms: u64) {
@@ -41,8 +50,19 @@ pub(crate) async fn decision(
 ) {
     let Some(zone) = shared.context.world.zone_of(tenant) else { return };
     let region = missed.map(|it| format!("r{}", it.0)).unwrap_or_default();
-    let prefix = format!("{DAY_PREFIX}{}-z{}{region}-", ts_ms / DAY_MS, zone.id.0);
-    for dir in directories(shared, tenant) {
+    mark_day(directories(shared, tenant), &format!("z{}{region}", zone.id.0), ts_ms).await;
+}
+
+/// Records a change that only the store has.
+pub(crate) async fn change(shared: &Shared, zone: ZoneId, ts_ms: u64) {
+    let own = shared.context.dir.join(DIRECTORY);
+    let dirs = [own].into_iter().chain(shared.config.witnesses.iter().cloned()).collect();
+    mark_day(dirs, &format!("z{}{LOG}", zone.0), ts_ms).await;
+}
+
+async fn mark_day(dirs: Vec<PathBuf>, source: &str, ts_ms: u64) {
+    let prefix = format!("{DAY_PREFIX}{}-{source}-", ts_ms / DAY_MS);
+    for dir in dirs {
         create(&dir, &format!("{prefix}{ts_ms}")).await;
         // The next decision tries again.
         _ = keep_last(&dir, &prefix).await;

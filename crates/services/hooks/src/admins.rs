@@ -5,10 +5,8 @@ use std::collections::BTreeSet;
 
 use conversation::rights::{self, Action};
 use serde::{Deserialize, Serialize};
-use service::decisions::{self, Decision};
 use service::staff::Staff;
 use service::{ServiceContext, Table, revocations};
-use tasks::clock::unix_ms;
 use wire::command::{Actor, Refusal};
 use wire::ids::TENANT_ADMIN;
 use wire::revocation::{AccountScope, Grant, TokenRevocation};
@@ -54,8 +52,6 @@ pub(crate) async fn present(
         let roles = Vec::from_iter((!newest.lacks_role).then(|| TENANT_ADMIN.to_owned()));
         let change =
             TokenRevocation::for_account(subject, AccountScope::Roles(roles), newest.issued_ms);
-        decisions::record(context, tenant, unix_ms(), Decision::TokenRevocation(change.clone()))
-            .await?;
         revocations::add(context, tenant, &change).await?;
     }
     Ok(newest)

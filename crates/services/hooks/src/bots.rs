@@ -8,7 +8,6 @@ use std::time::Duration;
 use conversation::rights::Action;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::decisions::{Person, Revocation};
 use service::succession::{Departure, Succession};
 use service::{Call, Reply, ServiceContext, audit, sanctions};
 use tasks::clock::unix_ms;
@@ -20,7 +19,7 @@ use wire::{ErrorCode, Subject, TenantId, UserId};
 use crate::accounts::{Accounts, Standing, is_bot_listed};
 use crate::names::{Name, NameRequest};
 use crate::outgoing::Outgoing;
-use crate::{admins, bot_table, not_found, record, takeovers};
+use crate::{admins, bot_table, not_found, takeovers};
 
 /// A bot user.
 #[derive(Serialize, Deserialize)]
@@ -150,14 +149,6 @@ async fn assign(
     admin: &UserId,
     grant: Grant,
 ) -> Result<(), Refusal> {
-    if bot.created_by != *admin {
-        let takeover = Revocation::BotTakeover {
-            bot: Subject::of(tenant, &bot.user_id),
-            admin: Person::new(&context.world, tenant, admin)?,
-            generation: grant.generation,
-        };
-        record(context, tenant, takeover).await?;
-    }
     // This also cancels an assignment that waits for another admin.
     takeovers::assign(context, tenant, &bot.user_id, admin, Some(grant)).await
 }
@@ -174,11 +165,7 @@ pub(crate) async fn delete(
     let bot = bot.ok_or_else(|| not_found("bot"))?;
     let was_listed = is_bot_listed(context, &admin.tenant, &bot).await?;
     if was_listed {
-        let delete = async {
-            record(context, &admin.tenant, Revocation::Bot(Subject::of(&admin.tenant, &bot)))
-                .await?;
-            bot_table(context, &admin.tenant).delete(bot.as_str()).await
-        };
+        let delete = async { bot_table(context, &admin.tenant).delete(bot.as_str()).await };
         audit::perform(context, &admin, "bot.delete", json!({"user_id": bot}), delete).await?;
     }
     // Do this even if the bot was not listed: an earlier request may have failed between the steps.

@@ -21,7 +21,6 @@ use conversation::rights::{Action, users_may};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::decisions::Revocation;
 use service::{Call, Reply, ServiceContext, Table, Target, audit, hook_aliases, unexpected_answer};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
@@ -37,7 +36,7 @@ use crate::checks::Checks;
 use crate::names::{self, Name, NameRequest};
 use crate::parsers::Parsers;
 use crate::rate::RateLimiter;
-use crate::{not_found, over_quota, record};
+use crate::{not_found, over_quota};
 use body::{Format, Post};
 
 const HOOKS_PER_CONVERSATION: usize = 20;
@@ -272,11 +271,7 @@ impl Incoming {
         if is_manager {
             self.check_unfrozen(&actor, conversation).await?;
         }
-        let delete = async {
-            let revocation = Revocation::Hook { conversation, id: id.to_owned() };
-            record(&self.context, &actor.tenant, revocation).await?;
-            self.revoke(&actor.tenant, conversation, id).await
-        };
+        let delete = self.revoke(&actor.tenant, conversation, id);
         let detail = json!({"conversation_id": conversation, "hook_id": id});
         audit::perform(&self.context, &actor, "hook.delete", detail, delete).await?;
         Ok(Reply::empty())

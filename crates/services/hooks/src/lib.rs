@@ -197,16 +197,6 @@ impl Hooks {
     }
 }
 
-/// Records a revocation, so that a restore does not undo it.
-async fn record(
-    context: &ServiceContext,
-    tenant: &TenantId,
-    revocation: Revocation,
-) -> Result<(), Refusal> {
-    let ts_ms = tasks::clock::unix_ms();
-    decisions::record(context, tenant, ts_ms, Decision::Revocation(revocation)).await
-}
-
 fn bot_table(context: &ServiceContext, tenant: &TenantId) -> Table {
     context.table(tenant, service::bots::TABLE).bounded()
 }

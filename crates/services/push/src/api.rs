@@ -5,7 +5,7 @@ use std::sync::Arc;
 use boxed_async::boxed_async;
 use futures_util::future::{join_all, try_join_all};
 use serde_json::{Value, json};
-use service::decisions::{self, Decision, Entry, Person};
+use service::decisions::{self, Decision, Entry};
 use service::server::PUSH_TRANSFER;
 use service::{Call, Forget, Forgotten, Handler, Reply, Target, UrlSource, bad_request};
 use tasks::clock::unix_ms;
@@ -148,13 +148,7 @@ impl Api {
 
     async fn unregister(&self, actor: &Actor, id: &DeviceId) -> Result<Reply, Refusal> {
         let recipient = Recipient::new(self.0.clone(), actor.clone());
-        let known: Devices = recipient.table.get(Devices::KEY).await?.unwrap_or_default();
         recipient.update_devices(|devices| drop(devices.0.remove(id))).await?;
-        if known.0.contains_key(id) {
-            let user = Person::new(&self.0.context.world, &actor.tenant, &actor.user)?;
-            let decision = Decision::DeviceRemoval { user, device: device_hash(actor, id) };
-            decisions::record(&self.0.context, &actor.tenant, unix_ms(), decision).await?;
-        }
         Ok(Reply::empty())
     }
 

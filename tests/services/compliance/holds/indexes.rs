@@ -1,8 +1,8 @@
 //! Takeouts and erasures find a user's messages and files through indexes.
 
+use hearth_stories::backups::Backups;
 use hearth_stories::socket::Socket;
 
-use super::restores::Backups;
 use super::*;
 
 /// Sends more messages than a bucket has.
@@ -32,8 +32,7 @@ async fn the_indexes_by_user_are_complete_after_a_restore() {
     eve.upload(b"zq-loose").await;
     bob.mention(&group, "zqcontrol", &["zq-eve"]).await;
     let backups = Backups::of(&mesh);
-    mesh.kill_9();
-    backups.restore(&mesh, "eu");
+    backups.restore(&mut mesh, "eu");
     mesh.start();
 
     let takeout = download(&eve, &eve.start_job("takeout", json!({})).await).await;

@@ -91,6 +91,7 @@ struct Model {
     visible: BTreeSet<Message>,
     /// The messages that were sent before the last backup.
     backed_up: BTreeSet<Message>,
+    backup_id: String,
     /// Every message that was acknowledged, by its conversation, `seq` and `epoch`.
     issued: BTreeMap<String, Message>,
     /// The messages that each hold must keep, by its path.
@@ -372,20 +373,23 @@ impl Operator {
     fn back_up(&mut self) {
         let output = self.mesh.run_ok(&["backup", "create", "--json", "--to", &self.backups()]);
         assert!(!output.contains("prune_error"), "{output}");
+        let first: Value = output.lines().next().unwrap().parse().unwrap();
+        self.model.backup_id = first["backup_id"].as_str().unwrap().to_owned();
         self.model.backed_up = self.model.issued.values().cloned().collect();
     }
 
-    /// Loses every region, restores the last backup, and takes its destination over.
+    /// Loses every region, restores the last backup although the later log has reached its
+    /// destination, and takes that over.
     fn restore(&mut self) {
         self.mesh.kill_9();
+        let (url, id) = (self.backups(), &self.model.backup_id);
+        self.mesh.run_ok(&["backup", "create", "--to", &url]);
         fs::remove_dir_all(self.mesh.dir()).unwrap();
-        self.mesh.run_ok(&["backup", "restore", "--from", &self.backups()]);
+        self.mesh.run_ok(&["backup", "restore", "--from", &url, "--backup", id]);
         self.copy_folders();
         self.mesh.start();
-        let Model { visible, holds, backed_up, .. } = &mut self.model;
-        for messages in holds.values_mut().chain([visible]) {
-            messages.retain(|message| backed_up.contains(message));
-        }
+        let Model { visible, backed_up, .. } = &mut self.model;
+        visible.retain(|message| backed_up.contains(message));
         self.back_up();
     }
 
@@ -423,8 +427,10 @@ impl Operator {
         self.model.held_users.insert(user);
     }
 
-    async fn purge(&self) {
+    async fn purge(&mut self) {
         self.mesh.purge("global");
+        // The purge has emptied the logs, which no running backup has shipped.
+        self.back_up();
         let unheld =
             self.model.deleted.iter().filter(|it| !self.model.held_users.contains(it.sender));
         let deleted: Vec<&str> = unheld.map(|it| it.body.as_str()).collect();

@@ -1,8 +1,8 @@
 //! Holds on a whole tenant.
 
+use hearth_stories::backups::Backups;
 use hearth_stories::mesh::{load_world, small_world};
 
-use super::restores::Backups;
 use super::*;
 
 async fn hold_tenant(officer: &User) -> String {
@@ -113,13 +113,11 @@ async fn a_tenant_hold_survives_the_restore_of_an_earlier_and_of_a_later_backup(
     let (early, late) = (ann.send(&group, "early").await, ann.send(&group, "late").await);
     let mut backups = Backups::of(&mesh);
     ann.unsend(&group, early).await;
-    backups.until_mirrored("delete").await;
     let hold = hold_tenant(&officer).await;
     ann.unsend(&group, late).await;
     let mut expected = vec!["late"];
     for text in ["first restore", "second restore"] {
-        mesh.kill_9();
-        backups.restore(&mesh, "eu");
+        backups.restore(&mut mesh, "eu");
         mesh.start();
         officer.until_job(&hold, "active").await;
         post_and_delete(&ann, &group, text).await;

@@ -3,6 +3,7 @@
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use hearth_stories::backups::Backups;
 use hearth_stories::user::{User, text};
 use hearth_stories::{erasure, eventually, markers};
 use serde_json::{Value, json};
@@ -80,18 +81,13 @@ async fn the_erasure_of_a_tenant_removes_its_external_ids_and_their_hashes() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: app"]
 async fn a_restore_keeps_external_ids_and_repeats_a_later_freeze() {
-    let (mut mesh, backups) = (start("one-region", ""), tempfile::tempdir().unwrap());
-    let url = format!("file://{}", backups.path().display());
+    let mut mesh = start("one-region", "");
     let id = app(&mesh).create_group(order("restored")).await;
     user(&mesh, "ann").send(&id, "secret").await;
-    mesh.run_ok(&["backup", "create", "--to", &url]);
+    let backups = Backups::of(&mesh);
     freeze(&app(&mesh), &id, true).await;
     app(&mesh).unsend(&id, 1).await;
-    // A purge waits until the decisions are in the ledger.
-    mesh.purge(&text(&app(&mesh).get(&format!("/v1/groups/{id}")).await["zone"]));
-    mesh.stop();
-    std::fs::remove_dir_all(mesh.dir()).unwrap();
-    mesh.run_ok(&["backup", "restore", "--from", &url]);
+    backups.restore(&mut mesh, "eu");
     mesh.start();
     assert_exists(&app(&mesh), "restored", &id).await;
     assert_eq!(user(&mesh, "ann").try_send(&id).await, "forbidden");

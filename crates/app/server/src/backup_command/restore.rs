@@ -25,7 +25,7 @@ pub struct Restore {
     /// was restored before
     #[arg(long, value_name = "N")]
     era: Option<u8>,
-    /// Restore a backup even though it is known to lack data
+    /// Restore a backup even though it is known to lack data, or a part of the later log is missing
     #[arg(long)]
     allow_incomplete: bool,
     /// Do not repeat the decisions since this time, except legal holds, for example after the theft
@@ -42,8 +42,15 @@ pub(super) async fn run(options: Restore) -> anyhow::Result<()> {
         options;
     let tenant = tenant.map(TenantId::new).transpose().context("--tenant")?;
     let skip = skip_decisions_since.map(|since_ms| Skip { since_ms, tenant });
-    let options =
-        RestoreOptions { era, skip, is_drill: false, reuses_storage: mesh.config.is_none() };
+    // Without a choice of the operator, the newest intact state is the best there is.
+    let allows_gaps = allow_incomplete || (selection.backup.is_empty() && selection.at.is_none());
+    let options = RestoreOptions {
+        era,
+        skip,
+        allows_gaps,
+        is_drill: false,
+        reuses_storage: mesh.config.is_none(),
+    };
     if selection.backup.is_empty() {
         // With a time, damaged backups are passed over.
         selection.at.get_or_insert(u64::MAX);
@@ -89,7 +96,7 @@ pub(super) async fn run(options: Restore) -> anyhow::Result<()> {
         print("restored", &summary, selection.source.json)?;
         if !selection.source.json && !summary.repeated.is_empty() {
             let counts = describe(&summary.repeated);
-            out::line(format!("  later decisions, repeated when the nodes start: {counts}"))?;
+            out::line(format!("  later decisions that stay in force: {counts}"))?;
         }
     }
     if mesh.config.is_none() && mesh.data.path()?.join(URL_FILE).exists() {
@@ -113,7 +120,7 @@ pub(super) async fn run(options: Restore) -> anyhow::Result<()> {
 
 /// Names the effects of a restore that an operator may not expect.
 fn warnings_about(later: &Later, is_skipping: bool) -> Vec<String> {
-    let Later { repeated, skipped, final_erasures, erased_tenants, tenants_without_admin } = later;
+    let Later { skipped, final_erasures, erased_tenants, tenants_without_admin, gaps, .. } = later;
     let mut warnings = Vec::new();
     if *final_erasures > 0 {
         let hint = if is_skipping || *final_erasures == erased_tenants.len() as u64 {
@@ -138,10 +145,8 @@ fn warnings_about(later: &Later, is_skipping: bool) -> Vec<String> {
              {tenant}` after the start"
         ));
     }
-    if repeated.contains_key("retention_policies") {
-        let warning = "a shortened retention period starts its grace period again. The messages \
-                       that it had removed are visible until then, and stay if it was lengthened";
-        warnings.push(warning.to_owned());
+    for gap in gaps {
+        warnings.push(format!("later deletions and losses of access are undone where {gap}"));
     }
     if !skipped.is_empty() {
         warnings.push(format!("later decisions that are skipped: {}", describe(skipped)));

@@ -39,17 +39,11 @@ pub(super) async fn settle(
 ) -> anyhow::Result<()> {
     let file = resources.data_dir.join(FILE);
     let mut losses = read(&file).with_context(|| format!("cannot use {}", file.display()))?;
-    let unsettled = Box::pin(check_backups(resources, report, &losses, accepted)).await?;
+    let unsettled = Box::pin(check_backups(resources, report, accepted)).await?;
     let (dir, world) = (&resources.data_dir, &resources.world);
     // This comes first, because the store reports a zone only until it is settled.
     let regained = witnesses::regained_decisions(&store_options(dir, world));
     if !unsettled.is_empty() || !regained.is_empty() {
-        if !losses.is_empty() {
-            out::note(
-                "warning: if the previous loss has undone bans, blocks, edits, settings or changes \
-                 of members or devices, repeat them yourself, even if a ledger has them now",
-            );
-        }
         let is_affected = |zone: ZoneId| unsettled.contains(&zone) || !regained.is_empty();
         for tenant in world.tenants.iter().filter(|it| is_affected(it.zone)) {
             let lost_ms = losses.entry(tenant.id.clone()).or_default();
@@ -66,10 +60,9 @@ pub(super) async fn settle(
         let recovered = Box::pin(recover(resources, zone, cold_losses)).await;
         recovered.with_context(|| format!("cannot recover zone {}", zone.name))?;
     }
-    let copy = copies::detach(dir)?;
+    copies::detach(dir)?;
     if let Some(compliance) = &mut resources.services.compliance {
         compliance.losses = losses;
-        compliance.copy = copy;
     }
     Ok(())
 }
@@ -101,9 +94,9 @@ async fn recover(
         resources.store.settle(zone.id, store, &resources.world.all_shards(), cold_losses).await?;
     out::note(format_args!("zone {} has lost data: {settled}", zone.name));
     out::note(format_args!(
-        "zone {}: the decisions in the ledgers are repeated, and pending erasures and retention \
-         policies start their grace periods again. If a ledger was lost too, repeat recent \
-         cancellations, legal holds, policy changes, deletions and bans before those end",
+        "zone {}: the erasures, legal holds and retention policies in the ledgers are repeated, and \
+         their grace periods start again. Repeat recent deletions, bans and revocations yourself. If \
+         a ledger was lost too, also repeat cancellations, holds and policies before those periods end",
         zone.name
     ));
     Ok(())
@@ -113,11 +106,10 @@ async fn recover(
 async fn check_backups(
     resources: &Resources,
     report: &OpenReport,
-    losses: &Losses,
     accepted: &[String],
 ) -> anyhow::Result<Vec<ZoneId>> {
     let (world, mut unsettled) = (&resources.world, report.unsettled.clone());
-    let checks = world.zones.iter().map(|zone| find_rollbacks(resources, zone, losses));
+    let checks = world.zones.iter().map(|zone| find_rollbacks(resources, zone));
     let found: Vec<_> = join_all(checks).await.into_iter().flatten().collect();
     let all = || found.iter().flat_map(|(access, all)| all.iter().map(|it| (access.zone.id, it)));
     let regions: Vec<_> = world.core_regions().map(|it| it.name.clone()).collect();
@@ -125,12 +117,12 @@ async fn check_backups(
     let may_start = if is_undetected {
         regions.iter().all(|region| accepted.contains(region))
     } else {
-        !accepted.is_empty() || all().all(|(_, it)| !it.lacks_backup)
+        !accepted.is_empty() || all().next().is_none()
     };
     ensure!(
         may_start,
         "{} is an older copy: it lacks {}. Fix: move it away and run `hearth backup restore`; or \
-         add `--accept-loss {}`, which repeats the later decisions but loses the later messages",
+         add `--accept-loss {}`, which loses them, including their erasures, deletions and bans",
         resources.data_dir.display(),
         all().map(|(_, it)| &*it.missing).collect::<Vec<_>>().join(", and "),
         regions.join(" --accept-loss ")
@@ -151,23 +143,15 @@ async fn check_backups(
 }
 
 /// A destination that cannot be read only causes a warning, because its outage must not stop the mesh.
-async fn find_rollbacks(
-    resources: &Resources,
-    zone: &Zone,
-    losses: &Losses,
-) -> Option<(ZoneAccess, Vec<Rollback>)> {
+async fn find_rollbacks(resources: &Resources, zone: &Zone) -> Option<(ZoneAccess, Vec<Rollback>)> {
     let (dir, name) = (&resources.data_dir, &zone.name);
     let listed = in_time(Box::pin(destinations(resources, zone))).await.inspect_err(|error| {
         out::note(format_args!("warning: cannot compare zone {name} with its backups: {error:#}"));
     });
     let (access, destinations) = listed.ok()??;
-    let tenants = resources.world.tenants.iter().filter(|it| it.zone == zone.id);
-    let lost_ms = tenants.filter_map(|it| losses.get(&it.id).copied()).max();
-    let known_ms = witnesses::last_decision_ms(dir, &resources.world).max(lost_ms).unwrap_or(0);
     let (copy, mut found) = (copies::id(dir), Vec::new());
-    let checks = destinations
-        .iter()
-        .map(|it| in_time(Box::pin(rollback::compare(&access, it, copy, known_ms))));
+    let checks =
+        destinations.iter().map(|it| in_time(Box::pin(rollback::compare(&access, it, copy))));
     for (Destination { url, keys }, outcome) in destinations.iter().zip(join_all(checks).await) {
         let problem = match outcome {
             Ok(Comparison::Current) => continue,

@@ -19,8 +19,7 @@ use compliance::witness::{self, DAY_PREFIX, DIRECTORY, HOLD_PREFIX};
 use control_api::discovery::{WITNESS_DIR, witness_dir};
 use control_api::out;
 use store::embedded::{Embedded, EmbeddedOptions, OpenError, OpenReport};
-use tasks::clock::unix_ms;
-use topology::{MeshId, World};
+use topology::MeshId;
 
 use super::copies;
 
@@ -30,8 +29,6 @@ const RECORD: &str = "external-witness";
 const SOURCE: &str = "data-directory";
 /// The file in a record that identifies its data directory, whatever its path.
 const INODE: &str = "inode";
-/// The file in a data directory with the time from which its decisions have witnesses.
-const SINCE: &str = "witnessed-since";
 /// The file in a record that names its successor, which started when the data directory was gone.
 const MOVED_TO: &str = "moved-to";
 const MOVES_MAX: usize = 64;
@@ -99,15 +96,6 @@ pub(super) fn other_copies(dir: &Path, mesh_id: MeshId) -> BTreeMap<String, Path
     let records = witness_dir().into_iter().flat_map(children);
     let records = records.filter(|it| name_of(it).starts_with(&prefix) && Some(name_of(it)) != own);
     records.filter_map(|record| Some((name_of(&record), directory_of(&record)?))).collect()
-}
-
-/// Returns the time of the last decision that was made in a data directory. One that was restored or
-/// upgraded has earlier decisions without witnesses, so the result is at least the time of that start.
-pub(super) fn last_decision_ms(dir: &Path, world: &World) -> Option<u64> {
-    let regions = world.regions.iter().map(|region| marks_of(&dir.join(&region.name)));
-    let files = regions.chain([dir.join(DIRECTORY)]).flat_map(children);
-    let since_ms = fs::read_to_string(dir.join(SINCE)).ok().and_then(|text| text.parse().ok());
-    files.filter_map(|file| witness::time_of(&name_of(&file))).chain(since_ms).max()
 }
 
 /// Opens a store that will not serve. A snapshot may then be older than its original,
@@ -181,10 +169,6 @@ pub(super) fn open(
         // This path is in use again.
         _ = fs::remove_file(record.join(MOVED_TO));
         auth::private::replace(&record.join(INODE), inode(&dir)?.as_bytes()).context(INODE)?;
-    }
-    if !dir.join(SINCE).exists() {
-        auth::private::replace(&dir.join(SINCE), unix_ms().to_string().as_bytes())
-            .context(SINCE)?;
     }
     if name != previous {
         auth::private::replace(&dir.join(RECORD), name.as_bytes()).context(RECORD)?;
@@ -286,8 +270,8 @@ fn check_decisions(
     };
     if options.regions.iter().all(|(id, _)| options.accept_loss.contains(id)) {
         out::note(format_args!(
-            "warning: --accept-loss undoes later decisions ({counts}), unless a backup destination has \
-             them. Erased and deleted data is then served again: place any holds again, and then \
+            "warning: --accept-loss undoes later decisions ({counts}). \
+             Erased and deleted data is then served again: place any holds again, and then \
              repeat the erasures, deletions, bans and revocations"
         ));
         return Ok(());
@@ -304,11 +288,14 @@ fn check_decisions(
          restore a backup; or keep the copy's own ledgers, restart with {accept}, place the holds \
          again, and then request any later erasures again"
     );
+    let ledger = if distinct.iter().any(|name| witness::is_of_log(name)) {
+        ""
+    } else {
+        "or copy the latest directory `ledger` into each region's directory; "
+    };
     bail!(
-        "{dir} is an older copy that would undo {undone} ({evidence}). Fix: \
-         restore a backup; or copy the latest directory `ledger` into each region's directory, from \
-         that region or from ZONE/ledger beside the backups; or restart with {accept} and repeat \
-         them yourself"
+        "{dir} is an older copy that would undo {undone} ({evidence}). Fix: restore a backup; \
+         {ledger}or restart with {accept} and repeat them yourself"
     )
 }
 
@@ -329,7 +316,8 @@ fn lost_decisions(options: &EmbeddedOptions, witnesses: &[PathBuf]) -> Vec<PathB
         known.extend(marks.iter().map(|file| name_of(file)).filter(|name| !is_erasure(name)));
     }
     let is_known = |name: String| {
-        let day_ms = witness::time_of(&name).filter(|_| name.starts_with(DAY_PREFIX));
+        let day_ms = witness::time_of(&name)
+            .filter(|_| name.starts_with(DAY_PREFIX) && !witness::is_of_log(&name));
         known.contains(&name) || day_ms.is_some_and(|ts_ms| times.contains(&ts_ms))
     };
     witnesses.iter().flat_map(children).filter(|file| !is_known(name_of(file))).collect()

@@ -1,5 +1,4 @@
-//! Finds the tenants that a restore may leave without an admin account, for a warning. It ignores later
-//! promotions, because the backup may lack their accounts.
+//! Finds the tenants that a restore may leave without an admin account, for a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +7,8 @@ use compliance::decisions::{Area, Reopened, RestoreMarker, erased_subject};
 use compliance::ledger_mirror;
 use service::decisions::{Decision, Entry};
 use service::staff::{self, Staff};
+use service::suspensions::{self, Bars};
+use service::table;
 use wire::revocation::AccountScope;
 use wire::{Subject, TenantId};
 
@@ -29,11 +30,16 @@ pub(super) async fn tenants_without_admin(
     let mut found = Vec::new();
     for tenant in tenants {
         let Some(id) = zone.world.table_id(&tenant, staff::TABLE) else { continue };
-        let Some(departed) = departures(zone, &tenant, decisions, erasures)? else { continue };
+        let Some(mut departed) = departures(zone, &tenant, decisions, erasures)? else { continue };
         let rows = retry(|| unlocked.conversation(id)).await?.unwrap_or_default();
         let value = rows.entries.into_iter().find_map(|row| row.stored.value);
         let staff: Staff =
             value.and_then(|it| serde_json::from_slice(&it).ok()).unwrap_or_default();
+        let Some(id) = zone.world.table_id(&tenant, suspensions::TABLE) else { continue };
+        let entries = retry(|| table::stored_entries(&*unlocked, id)).await?;
+        let barred =
+            entries.iter().filter_map(|it| serde_json::from_slice::<Bars>(it.value.as_ref()?).ok());
+        departed.extend(barred.map(|bars| Subject::of(&tenant, &bars.user_id)));
         if staff.admins().all(|admin| departed.contains(&Subject::of(&tenant, admin))) {
             found.push(tenant);
         }

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use boxed_async::boxed_async;
 use futures_util::{StreamExt as _, stream};
-use service::decisions::{self, Decision};
 use service::erasure_grace::TABLE;
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
@@ -19,7 +18,7 @@ use super::{READS_MAX, job};
 use crate::clock::Clock;
 use crate::erasure_queue::{Buckets, ErasureId, Job, Queue, Request, not_found};
 use crate::jobs::{self, Outcome};
-use crate::{Shared, holds, restores};
+use crate::{Shared, decisions, holds, restores};
 
 pub(crate) const JOB: jobs::Job =
     jobs::Job { table: TABLE, run: |shared, tenant| Box::pin(run(shared, tenant)) };
@@ -183,10 +182,6 @@ impl<'a> Grace<'a> {
         self.records.audit(erasure_id, "erasure.request", *requested_ms, by).await
     }
 
-    async fn record(&self, ts_ms: u64, decision: Decision) -> Result<(), Refusal> {
-        decisions::record(&self.shared.context, self.tenant, ts_ms, decision).await
-    }
-
     /// Returns whether an erasure has taken effect.
     #[boxed_async]
     pub(crate) async fn has_started(&self, id: &ErasureId) -> Result<bool, Refusal> {
@@ -231,13 +226,12 @@ impl<'a> Grace<'a> {
         while let Some(scheduled) = entry {
             let (request, id) = (&scheduled.request, &scheduled.request.erasure_id);
             let is_held = self.is_held(id).await?;
+            if let Some((ts_ms, decision)) = scheduled.decision() {
+                decisions::record(self.shared, self.tenant, ts_ms, decision).await;
+            }
             let next = match scheduled.phase.clone() {
                 Phase::Requested { by } => {
                     self.announce(request, by).await?;
-                    let (target, delay_ms) = (request.target, scheduled.period_ms);
-                    let decision =
-                        Decision::Erasure { erasure_id: id.to_string(), target, delay_ms };
-                    self.record(request.requested_ms, decision).await?;
                     Some(Phase::Waiting)
                 }
                 Phase::Waiting if !self.is_over(&scheduled).await? => return Ok(Some(scheduled)),
@@ -245,8 +239,6 @@ impl<'a> Grace<'a> {
                 Phase::Waiting => Some(Phase::Due),
                 Phase::Due => self.start(&scheduled).await.map(|()| None)?,
                 Phase::Cancelled { by, ts_ms } => {
-                    self.record(ts_ms, Decision::Cancellation { erasure_id: id.to_string() })
-                        .await?;
                     self.records.set_cancelled(request).await?;
                     self.records.publish().await?;
                     self.records.audit(id, "erasure.cancel", ts_ms, by).await?;

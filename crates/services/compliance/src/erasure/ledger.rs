@@ -12,7 +12,7 @@ use wire::{ErrorCode, TenantId};
 use crate::barrier::Blocked;
 use crate::decisions::{Area, Reopened, RestoreMarker};
 use crate::erasure_queue::{ErasureId, Request};
-use crate::ledger_mirror::{self, entries};
+use crate::ledger_mirror::entries;
 use crate::{Shared, decisions};
 
 pub(super) const WRITE_OPERATION: &str = "erasure.write_ledger";
@@ -65,7 +65,7 @@ pub(super) async fn serve_write(shared: &Shared, mut call: Call) -> Result<Reply
     Ok(Reply::empty())
 }
 
-/// Writes to this region's ledger, unless it already has the entry, and to its mirrors.
+/// Writes to this region's ledger, unless it already has the entry.
 pub(super) async fn write_local(
     shared: &Shared,
     tenant: &TenantId,
@@ -79,7 +79,7 @@ pub(super) async fn write_local(
         archive.put(&key, to_json(request).into()).await?;
     }
     crate::witness::erasure(shared, tenant, request.effective_ms()).await;
-    ledger_mirror::write(shared, tenant, &archive, &key, ledger_mirror::encode(request)).await
+    Ok(())
 }
 
 /// Lists a tenant's erasures in this region's ledger.
@@ -119,6 +119,11 @@ async fn find(shared: &Shared, tenant: &TenantId) -> Result<Keys, Refusal> {
     }
     keys.retain(|key| !void.contains(key));
     Ok(parse_keys(&keys))
+}
+
+/// Returns the key of the entry that an erasure gets when it takes effect.
+pub(crate) fn ledger_key(tenant: &TenantId, request: &Request) -> String {
+    key(tenant, request, Milestone::Requested)
 }
 
 fn key(tenant: &TenantId, request: &Request, milestone: Milestone) -> String {

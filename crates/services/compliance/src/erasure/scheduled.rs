@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use conversation::dates;
 use serde::{Deserialize, Serialize};
+use service::decisions::Decision;
 use service::erasure_grace::TABLE;
 use wire::command::{Answer, Query, Refusal};
 use wire::{ConversationId, Subject, TenantId, UserId};
@@ -16,7 +17,7 @@ use crate::erasure_queue::{Buckets, ErasureId, Request};
 use crate::no_tenant;
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Scheduled {
+pub(crate) struct Scheduled {
     pub(super) request: Request,
     /// The user to erase, if their id is known.
     pub(super) user: Option<UserId>,
@@ -71,6 +72,19 @@ impl Scheduled {
     pub(super) fn table(shared: &Shared, tenant: &TenantId) -> Buckets<Self> {
         // Edges hold the whole list, and compare it by the `ver` of the root.
         Buckets::new(shared.context.table(tenant, TABLE).bounded())
+    }
+
+    /// Returns the ledger's entry for a request or a cancellation that is being made, and its time.
+    pub(crate) fn decision(&self) -> Option<(u64, Decision)> {
+        let Request { ref erasure_id, target, requested_ms, .. } = self.request;
+        let (erasure_id, delay_ms) = (erasure_id.to_string(), self.period_ms);
+        match self.phase {
+            Phase::Requested { .. } => {
+                Some((requested_ms, Decision::Erasure { erasure_id, target, delay_ms }))
+            }
+            Phase::Cancelled { ts_ms, .. } => Some((ts_ms, Decision::Cancellation { erasure_id })),
+            Phase::Waiting | Phase::Due => None,
+        }
     }
 
     pub(super) fn is_cancelled(&self) -> bool {

@@ -166,7 +166,7 @@ async fn release(shared: &Shared, call: Call) -> Result<Reply, Refusal> {
         Ok(Some(Hold { name: String::new(), phase: Phase::Released, ..hold }))
     };
     table(shared, &actor.tenant).update(&key(id), release).await?;
-    ledger::record_release(shared, &actor.tenant, id, action.ts_ms).await?;
+    ledger::record_release(shared, &actor.tenant, id, action.ts_ms).await;
     Ok(Reply::empty())
 }
 

@@ -221,7 +221,7 @@ impl Copier {
         // A backup that has a conversation also has its first members.
         if change.ver > 1 {
             let ts_ms = change.ts_ms.max(hold.placed_ms);
-            ledger::record_coverage(shared, tenant, hold, &[id], ts_ms).await?;
+            ledger::record_coverage(shared, tenant, hold, &[id], ts_ms).await;
         }
         Box::pin(snapshot::complete(shared, tenant, hold, id, entry)).await?;
         self.index.reload(shared, tenant, hold, id).await

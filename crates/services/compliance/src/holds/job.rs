@@ -54,7 +54,7 @@ async fn advance(
     for action in &hold.unaudited {
         if action.name == ledger::RELEASE_ACTION {
             // Likewise for its release.
-            Box::pin(ledger::record_release(shared, tenant, id, action.ts_ms)).await?;
+            Box::pin(ledger::record_release(shared, tenant, id, action.ts_ms)).await;
         }
         Box::pin(write_audit(shared, tenant, id, action)).await?;
     }
@@ -113,7 +113,7 @@ async fn list(shared: &Shared, tenant: &TenantId, hold: &Hold) -> Result<(), Ref
     };
     let ids = conversations(shared, &scope).await?;
     let joined: Vec<ConversationId> = ids.difference(&scope.conversations).copied().collect();
-    ledger::record_coverage(shared, tenant, hold, &joined, hold.placed_ms).await?;
+    ledger::record_coverage(shared, tenant, hold, &joined, hold.placed_ms).await;
     stream::iter(ids).map(Ok).try_for_each_concurrent(CONCURRENCY, add).await
 }
 

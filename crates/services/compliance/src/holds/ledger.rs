@@ -1,14 +1,15 @@
-//! Records holds as [decisions], and repeats holds and releases after a restore.
+//! Records holds as [decisions], so that a ledger that outlives its store has the holds that preceded
+//! its erasures, and repeats them.
 
 use serde_json::{Value, json};
-use service::decisions::{self, Decision};
+use service::decisions::Decision;
 use wire::command::Refusal;
 use wire::{ConversationId, TenantId};
 
 use super::{Hold, LIST_TTL, Phase, RELEASED_PREFIX, Scope, find, index, key, snapshot, table};
 use crate::Shared;
 use crate::archive::found;
-use crate::decisions::may_have_backup;
+use crate::decisions::{self, may_have_backup};
 
 pub(super) const RELEASE_ACTION: &str = "legal_hold.release";
 /// An entry must fit into a table value.
@@ -31,7 +32,8 @@ pub(super) async fn record(shared: &Shared, tenant: &TenantId, hold: &Hold) -> R
     let keeps_name = !is_encrypted && may_have_backup(shared, tenant).await.unwrap_or(true);
     let name = if keeps_name { name } else { id.clone() };
     let decision = Decision::Hold { id, name, is_confidential, scope };
-    decisions::record(&shared.context, tenant, placed_ms, decision).await
+    decisions::record(shared, tenant, placed_ms, decision).await;
+    Ok(())
 }
 
 /// Records that a hold covers conversations from this time on.
@@ -41,21 +43,15 @@ pub(super) async fn record_coverage(
     hold: &Hold,
     ids: &[ConversationId],
     ts_ms: u64,
-) -> Result<(), Refusal> {
+) {
     for ids in ids.chunks(CONVERSATIONS_PER_ENTRY) {
         let decision = Decision::Coverage { hold: hold.id.clone(), conversations: ids.to_vec() };
-        decisions::record(&shared.context, tenant, ts_ms, decision).await?;
+        decisions::record(shared, tenant, ts_ms, decision).await;
     }
-    Ok(())
 }
 
-pub(super) async fn record_release(
-    shared: &Shared,
-    tenant: &TenantId,
-    id: &str,
-    ts_ms: u64,
-) -> Result<(), Refusal> {
-    decisions::record(&shared.context, tenant, ts_ms, Decision::Release { id: id.to_owned() }).await
+pub(super) async fn record_release(shared: &Shared, tenant: &TenantId, id: &str, ts_ms: u64) {
+    decisions::record(shared, tenant, ts_ms, Decision::Release { id: id.to_owned() }).await;
 }
 
 /// Places a hold again, unless the store has it or its release.

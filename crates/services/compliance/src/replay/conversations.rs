@@ -9,10 +9,9 @@ use wire::command::{
 };
 use wire::{ClientMsgId, ConversationId, ErrorCode, UserId};
 
-use super::{Replay, is_final};
+use super::{Replay, is_final, settings};
 use crate::archive::found;
-use crate::decisions::settings;
-use crate::restores::stand_in;
+use crate::later::stand_in;
 
 const LOST_EDIT: &str = "[This message was edited. Its new text was lost in a restore.]";
 
@@ -226,7 +225,7 @@ impl Replay<'_> {
 }
 
 /// Returns the change that a user's decision was derived from.
-pub(super) fn origin(entry: &Entry) -> Option<(ConversationId, StreamPosition)> {
+fn origin(entry: &Entry) -> Option<(ConversationId, StreamPosition)> {
     let (Decision::Conversation { id, .. }
     | Decision::DeviceDeletion { stream: id, .. }
     | Decision::IdentityReplacement { stream: id, .. }) = entry.decision

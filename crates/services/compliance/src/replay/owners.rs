@@ -13,7 +13,8 @@ use wire::{ConversationId, ErrorCode};
 use super::conversations::set_role;
 use super::{Replay, is_final};
 use crate::archive::found;
-use crate::restores::{DEFERRED_TABLE, stand_in};
+use crate::later::stand_in;
+use crate::restores::DEFERRED_TABLE;
 
 #[boxed_async]
 impl Replay<'_> {

@@ -7,7 +7,6 @@ use conversation::rights::{Action, users_may};
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use service::decisions::Revocation;
 use service::pools::{self, Exhausted};
 use service::{Call, Reply, UrlSource, audit};
 use tasks::clock::unix_ms;
@@ -24,7 +23,7 @@ use super::health::DeliveryError;
 use super::signature::Secret;
 use super::subscriptions::{SUBSCRIPTIONS_PER_LIST, State, Subscription};
 use crate::accounts::{self, Standing};
-use crate::{admins, bad_request, names, not_found, over_quota, record};
+use crate::{admins, bad_request, names, not_found, over_quota};
 
 const URL_BYTES: usize = 2_048;
 const DEAD_LETTERS_LISTED: usize = 200;
@@ -242,11 +241,7 @@ impl Outgoing {
         let actor = call.actor()?;
         let (tenant, subscription) = self.lookup(call).await?;
         let detail = json!({"subscription_id": subscription.id});
-        let revocation = Revocation::Subscription { id: subscription.id.clone() };
-        let delete = async {
-            record(&self.context, &tenant, revocation).await?;
-            self.remove(&tenant, &[subscription]).await
-        };
+        let delete = async { self.remove(&tenant, &[subscription]).await };
         audit::perform(&self.context, &actor, "subscription.delete", detail, delete).await?;
         Ok(Reply::empty())
     }

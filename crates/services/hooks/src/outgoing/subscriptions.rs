@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use conversation::visibility::Viewer;
 use serde::{Deserialize, Serialize};
-use service::decisions::Revocation;
 use service::{Cache, ServiceContext, Table};
 use tasks::clock::unix_ms;
 use tokio::sync::Semaphore;
@@ -23,7 +22,7 @@ use wire::{ConversationId, TenantId, UserId};
 use super::event::EventType;
 use super::signature::Secret;
 use crate::accounts::Creator;
-use crate::{names, record};
+use crate::names;
 
 /// The capacity of a [list](Subscription::list).
 pub(super) const SUBSCRIPTIONS_PER_LIST: usize = 40;
@@ -363,10 +362,6 @@ impl Subscriptions {
         subscription: &Subscription,
         state: State,
     ) -> Result<(), Refusal> {
-        // A restore repeats the removal or deletion that causes `Left`.
-        if state == State::Gone {
-            record(&self.context, tenant, Revocation::Gone { id: subscription.id.clone() }).await?;
-        }
         let disable = |all: &mut Vec<Subscription>| {
             all.iter_mut().filter(|it| it.id == subscription.id).for_each(|it| it.state = state);
             Ok(())

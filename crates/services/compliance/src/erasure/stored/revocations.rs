@@ -5,9 +5,7 @@ use std::time::Duration;
 use boxed_async::boxed_async;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use service::decisions::{self, Decision};
 use service::{Call, Reply, ServiceContext, audit, revocations};
-use tasks::clock::unix_ms;
 use tokio::time::timeout;
 use wire::command::{Actor, Refusal};
 use wire::revocation::{
@@ -61,11 +59,7 @@ impl StoredLists {
         revocation.stand_in = stand_in;
         // Such a request only corrects dates.
         if before_ms == 0 {
-            let decision = Decision::TokenRevocation(revocation.clone());
-            revocations::add(context, tenant, &revocation).await?;
-            return decisions::record(context, tenant, unix_ms(), decision)
-                .await
-                .map(|()| revocation);
+            return revocations::add(context, tenant, &revocation).await.map(|()| revocation);
         }
         // The clock may be behind, so the cutoff covers a provider's tokens from before it was set back.
         if !user.is_account()
