@@ -1,7 +1,9 @@
 # Runs a team's server. Its log has the link that creates the first admin. See docs/guides/team.md.
 #
 #   cd deploy/compose
-#   printf '%s\n' COMPOSE_FILE=compose.team.yaml HEARTH_URL=https://chat.example.org >.env
+#   sudo install -d -o 65532 -m 700 /mnt/backups/hearth
+#   printf '%s\n' COMPOSE_FILE=compose.team.yaml HEARTH_URL=https://chat.example.org \
+#     HEARTH_BACKUPS=/mnt/backups/hearth >.env
 #   docker compose up --build --detach
 #   docker compose logs --follow
 #
@@ -31,8 +33,10 @@ services:
       - data:/var/lib/hearth
       # User 65532 must be able to read these files.
       - ${HEARTH_CONFIG_DIR:-./config}:/etc/hearth:ro
-      # Set HEARTH_BACKUPS to a directory on another disk that user 65532 owns.
-      - ${HEARTH_BACKUPS:-backups}:/var/backups/hearth
+      # Not a volume, which `docker compose down --volumes` would delete with the data.
+      - type: bind
+        source: ${HEARTH_BACKUPS:?set it to a directory on another disk that user 65532 owns}
+        target: /var/backups/hearth
     healthcheck:
       test: [CMD, hearth, ready]
       interval: 10s
@@ -46,4 +50,3 @@ services:
 
 volumes:
   data:
-  backups:

@@ -169,6 +169,11 @@ async fn the_releases_refuse_each_other_and_a_restart_of_all_nodes_loses_nothing
     }
     pairs.assert_found(&deployment).await;
     for node in deployment.nodes_of(1) {
+        let services = node.config().with_file_name("services.toml");
+        if let Ok(text) = fs::read_to_string(&services) {
+            assert_eq!(doctor(&deployment, node), "bucket", "the release had no running backup");
+            fs::write(services, format!("no_backups = true\n{text}")).unwrap();
+        }
         assert_eq!(doctor(&deployment, node), "");
     }
     load.finish().await.assert_clean();

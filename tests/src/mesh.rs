@@ -110,6 +110,18 @@ pub fn with_encryption(world: &str) -> String {
     world.replacen("[[zone]]\n", "[[zone]]\nencryption = \"on\"\n", 1)
 }
 
+/// Returns the variables that shift a program's wall clock by an offset such as `+1d`. Needs
+/// `faketime`.
+#[must_use]
+pub fn clock_env(offset: &str) -> [(&'static str, String); 3] {
+    let library = run_ok(Command::new("faketime").args(["-m", "now", "printenv", "LD_PRELOAD"]));
+    [
+        ("LD_PRELOAD", library.trim().into()),
+        ("FAKETIME", offset.into()),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+    ]
+}
+
 /// Runs a command that must exit with code 1, and checks that its error contains `reason`.
 pub async fn assert_fails(command: Command, reason: &str) {
     let output = tokio::process::Command::from(command).kill_on_drop(true).output();
@@ -220,6 +232,17 @@ impl Mesh {
         mesh
     }
 
+    /// Like [`Mesh::up_on`], with these variables for all commands, and with arguments for this start
+    /// only.
+    #[must_use]
+    pub fn up_once_with(dir: TempDir, args: &[&str], env: &[(&'static str, String)]) -> Self {
+        let mut mesh = Self::stopped(dir, Vec::new(), None);
+        mesh.env.extend(env.iter().map(|(name, value)| (*name, value.into())));
+        mesh.start_adding(args);
+        mesh.args.clear();
+        mesh
+    }
+
     /// Like [`Mesh::up_on`], and writes the mesh's log to `log`.
     #[must_use]
     pub fn up_logging_to(dir: TempDir, log: &Path) -> Self {
@@ -306,14 +329,7 @@ impl Mesh {
     /// later commands too. Needs `faketime`.
     pub fn restart_with_clock(&mut self, offset: &str) {
         self.stop();
-        let library =
-            Command::new("faketime").args(["-m", "now", "printenv", "LD_PRELOAD"]).output();
-        let library = String::from_utf8(library.expect("faketime runs").stdout).expect("UTF-8");
-        self.env.extend([
-            ("LD_PRELOAD", library.trim().into()),
-            ("FAKETIME", offset.into()),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
-        ]);
+        self.env.extend(clock_env(offset).map(|(name, value)| (name, value.into())));
         self.start();
     }
 

@@ -125,8 +125,7 @@ fn start_mesh(receivers: &Receivers, dir: &Path, backups: &str) -> Mesh {
     let limits = dir.join("limits.toml");
     std::fs::write(&limits, LIMITS).unwrap();
     let files = ["--services", services.to_str().unwrap(), "--limits", limits.to_str().unwrap()];
-    let backups = ["--backup-to", backups, "--backup-every", "300"];
-    Mesh::up_on_with(data, &[files, backups].concat())
+    Mesh::up_on_with(data, &[&files[..], &["--backup-to", backups]].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -168,10 +167,9 @@ async fn two_hours_of_mixed_traffic_and_faults_lose_and_leak_nothing() {
     let panics = panics.filter(|(name, count)| name.contains("task_panics") && *count > 0.0);
     assert_eq!(panics.collect::<Vec<_>>(), []);
 
-    // The scheduled backups, with one more increment, must be enough to replace the whole mesh.
+    // The running backup must be enough to replace the whole mesh.
     let before = office.read_everything(&mesh, &groups).await;
-    run(&mesh, &format!("backup create --to {backups}")).await;
-    mesh.kill_9();
+    mesh.stop();
     std::fs::remove_dir_all(mesh.dir()).unwrap();
     run(&mesh, &format!("backup restore --from {backups}")).await;
     mesh.start();

@@ -1,6 +1,7 @@
 //! Tests of `hearth up --url`, the production server of a team.
 
 mod app_keys;
+mod backups;
 mod cold_history;
 mod https;
 mod naming;
@@ -57,7 +58,7 @@ async fn next_backup(admin: &User) {
 async fn a_team_starts_with_one_command_and_survives_the_loss_of_its_data_directory() {
     let mut server = Server::new();
     let url = format!("http://{}", free_address().await);
-    let args = format!("--url {url} --backup-to backups --backup-every 1");
+    let args = format!("--url {url} --backup-to backups");
     let ready = server.start(&args).await;
     assert_eq!((&ready["url"], &ready["tenant"]), (&json!(url), &json!("team")));
     assert_eq!(ready["setup_url"], format!("{url}/#setup={}", text(&ready["setup_code"])));
@@ -102,7 +103,7 @@ async fn a_team_starts_with_one_command_and_survives_the_loss_of_its_data_direct
     let admin = text(&ready["regions"][0]["admin"]);
     assert!(http::counter(&admin, "hearth_backup_failures_total{zone=\"team\"}").await > 0);
     let report = server.run("hearth doctor").await;
-    assert!(String::from_utf8_lossy(&report.stdout).contains("--backup-to"), "{report:?}");
+    assert!(String::from_utf8_lossy(&report.stdout).contains("backup destination"), "{report:?}");
     let file = ann.upload(b"the minutes").await;
     let message = json!({"conversation_id": general, "client_msg_id": "m", "body": "kept", "attachments": [{"media_id": file}]});
     ann.request_ok("POST", "/v1/messages", message).await;
@@ -111,14 +112,9 @@ async fn a_team_starts_with_one_command_and_survives_the_loss_of_its_data_direct
     fs::rename(server.path("link"), server.path("backups")).unwrap();
     next_backup(&ann).await;
 
-    server.start(&format!("--url {url}")).await;
-    server.logs("backups are now off").await;
-    let report = server.run("hearth doctor").await;
-    assert!(String::from_utf8_lossy(&report.stdout).contains("now off"), "{report:?}");
+    server.start(&format!("--url {url} --no-backups")).await;
     let lost = log_in(&url, "ann").await;
     server.kill().await;
-    server.fails("hearth up", "--backup-to").await;
-    assert!(server.run_ok("hearth backup list --from backups").await.contains("incremental"));
     fs::remove_dir_all(server.path("data")).unwrap();
     let hint = server.fails(&format!("hearth up {args}"), "has backups").await;
     let restored = server.run(hint.split('`').nth(1).unwrap()).await;
@@ -211,6 +207,7 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
     backs_up_the_world_in_effect(&server).await;
 
     let up = format!("hearth up --url http://{}", free_address().await);
+    server.fails(&format!("{up} --data dtaa"), "--no-backups").await;
     let hint = server.fails(&format!("{up} --data dtaa --backup-to backups"), "Check --data").await;
     assert!(hint.contains("min old") && hint.contains("supersedes the server"), "{hint}");
     for (dir, reason) in [
@@ -231,7 +228,7 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
     server.kill().await;
     fs::rename(server.path("data"), server.path("old")).unwrap();
     server.run_ok("hearth backup restore --from backups").await;
-    server.start(&format!("--url {url}")).await;
+    server.start(&format!("--url {url} --no-backups")).await;
     server.kill().await;
     server.run_ok("hearth backup create --to backups").await;
     let stale = server.run(&format!("hearth up {args} --data old --accept-loss main")).await;
@@ -240,8 +237,8 @@ async fn the_mistakes_of_an_operator_harm_neither_the_data_nor_the_backups() {
 
     // Accepting the loss of everything would make an empty backup the newest one.
     server.start(&args).await;
-    let schedule = server.path("data/backup-schedule.json");
-    eventually("a scheduled backup", || async { schedule.exists().then_some(()) }).await;
+    let has_worked = || server.read("data/backup-schedule.json").contains("\"team\"");
+    eventually("a backup", || async { has_worked().then_some(()) }).await;
     server.kill().await;
     for lost in ["data/main/store", "data/main"] {
         fs::remove_dir_all(server.path(lost)).unwrap();
@@ -273,16 +270,18 @@ async fn backs_up_the_world_in_effect(server: &Server) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_schedule_deletes_expired_backups() {
+async fn the_server_deletes_expired_backups() {
     let mut server = Server::new();
     let world = include_str!("../../topology/worlds/team.toml");
     server.write("brief.toml", &world.replace("[[zone]]", "[[zone]]\nbackup_days = 0"));
     let url = format!("http://{}", free_address().await);
-    let args = format!("--url {url} --world brief.toml --backup-to backups --backup-every 1");
+    let args = format!("--url {url} --world brief.toml --backup-to backups");
     server.start(&args).await;
     let latest = server.path("backups/team/latest");
     let id = eventually("a backup", || async { fs::read_to_string(&latest).ok() }).await;
     let manifest = server.path(&format!("backups/team/backups/{id}/manifest"));
+    // A purge is followed by a new full backup.
+    server.run_ok("hearth admin purge --zone team").await;
     eventually("its deletion", || async { (!manifest.exists()).then_some(()) }).await;
 }
 
@@ -311,7 +310,7 @@ async fn forwarded_addresses_count_only_from_a_trusted_proxy() {
     {
         let (mut server, address) = (Server::new(), free_address().await);
         let args = format!("--behind-proxy --listen {address} --trusted-proxy {networks}");
-        server.start(&format!("--url https://chat.test {args}")).await;
+        server.start(&format!("--url https://chat.test --no-backups {args}")).await;
         let (url, headers) = (format!("http://{address}"), vec![("x-forwarded-for", "me".into())]);
         let login = json!({"username": "ann", "password": PASSWORD, "device_id": "d"}).to_string();
         let response = http::request_with("POST", &url, "/v1/login", headers, login.into()).await;

@@ -47,12 +47,12 @@ export class Mesh {
     return Mesh.start(directory, command);
   }
 
-  /** Starts a team's server, which makes a backup every few seconds. */
+  /** Starts a team's server, with a running backup. */
   static async team(url: string, args: string[] = []): Promise<Mesh> {
     const directory = await mkdtemp(join(tmpdir(), "hearth-"));
     const command = ["up", "--json", "--data", join(directory, "data"), ...args];
     command.push("--url", url, "--listen", `127.0.0.1:${new URL(url).port}`);
-    command.push("--backup-to", `file://${directory}/backups`, "--backup-every", "10");
+    command.push("--backup-to", `file://${directory}/backups`);
     return Mesh.start(directory, command);
   }
 

@@ -76,8 +76,8 @@ for (const name of ["Chromium", "Firefox"] as const) {
       phone.page.evaluate(async () => (await indexedDB.databases()).map(({ name }) => name));
     await expect.poll(databases).not.toContainEqual(expect.stringContaining("acc_"));
 
-    await waitForBackup(server);
     await ann.press("Backups");
+    await waitForBackup(ann);
     await ann.shows("Changes are backed up within seconds");
     // A page reloads when it learns of a restore.
     await laptop.reloadsAfter(() => server.restore());
@@ -157,12 +157,10 @@ async function approve(phone: Device, approved: Device): Promise<void> {
   await phone.press("Back");
 }
 
-/** Waits for a scheduled backup that includes everything up to now. */
-async function waitForBackup(server: Mesh): Promise<void> {
-  const newest = new Set<string | undefined>();
-  // The first one is old, and the second may have started earlier.
-  await expect(async () => {
-    const list = await server.run("backup", "list", "--from", server.backups, "--json", "--quick");
-    expect(newest.add(list.split("\n").at(-1)).size).toBe(3);
-  }).toPass({ intervals: [2_000], timeout: 120_000 });
+/** Waits until the backup includes everything up to now. */
+async function waitForBackup(admin: Device): Promise<void> {
+  const now = Date.now();
+  await admin.page.waitForResponse(
+    async (it) => it.url().endsWith("/v1/backups") && (await it.json()).last_success_ms > now,
+  );
 }

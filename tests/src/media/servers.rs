@@ -12,8 +12,8 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use test_cluster::{Reaper, skip};
 
-use crate::process::Process;
-use crate::{HANG_TIMEOUT, eventually_within};
+use crate::process::{Process, try_run};
+use crate::{HANG_TIMEOUT, eventually, eventually_within};
 
 const S3PROXY_VERSION: &str = "2.6.0";
 /// The only signature in the scanner's database. It is a made-up string, so other virus scanners do
@@ -124,6 +124,26 @@ impl Server {
     #[must_use]
     pub fn bucket_dir(&self, bucket: &str) -> PathBuf {
         self.dir.path().join("data").join(bucket)
+    }
+
+    /// Creates a bucket in SeaweedFS, which may still be starting.
+    pub async fn create_bucket(&self, name: &str) {
+        let url = format!("http://127.0.0.1:{}/{name}", self.port);
+        let put = |url: &str| {
+            let signed = ["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", "story:story-secret"];
+            try_run("curl", &[&["-sf", "--noproxy", "*", "-X", "PUT", url], &signed[..]].concat())
+        };
+        eventually("the bucket", || std::future::ready(put(&url))).await;
+    }
+
+    /// Returns the variables with which `hearth` reaches an S3 server through this port.
+    #[must_use]
+    pub fn s3_env(port: u16) -> Vec<(&'static str, String)> {
+        vec![
+            ("AWS_ENDPOINT", format!("http://127.0.0.1:{port}")),
+            ("AWS_ACCESS_KEY_ID", "story".into()),
+            ("AWS_SECRET_ACCESS_KEY", "story-secret".into()),
+        ]
     }
 
     /// Returns the `services.toml` entry for a bucket.

@@ -13,7 +13,7 @@ const ISSUER: &str = "https://shop.example";
 async fn reloads_add_and_remove_the_keys_of_a_backend() {
     let mut server = Server::new();
     let url = format!("http://{}", free_address().await);
-    server.start(&format!("--url {url}")).await;
+    server.start(&format!("--url {url} --no-backups")).await;
     let generate = format!("hearth admin keys app --out shop --tenant team --issuer {ISSUER}");
     let entry = server.run_ok(&generate).await;
     server.write("data/world.toml", &(server.read("data/world.toml") + &entry));

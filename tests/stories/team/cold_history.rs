@@ -6,14 +6,14 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "soak: cold-history"]
-async fn a_scheduled_backup_restores_a_teams_cold_history() {
+async fn a_running_backup_restores_a_teams_cold_history() {
     let mut server = Server::new();
     let url = format!("http://{}", free_address().await);
     let limits =
         ["sends_per_second", "sends_burst", "requests_per_minute", "open_requests_per_user"];
     let world = with_cold_history(include_str!("../../../topology/worlds/team.toml"));
     server.write("world.toml", &(world + &limits.map(|it| format!("{it} = 65535\n")).concat()));
-    let args = format!("--url {url} --world world.toml --backup-to backups --backup-every 5");
+    let args = format!("--url {url} --world world.toml --backup-to backups");
     register(&url, &server.start(&args).await["setup_code"], "ann").await;
     let ann = log_in(&url, "ann").await;
     let group = ann.group(&[]).await;

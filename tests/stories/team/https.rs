@@ -81,7 +81,7 @@ async fn a_certificate_is_obtained_reused_and_renewed_and_failures_back_off() {
     let _resolver = server.command(&resolver).stdout(Stdio::null()).spawn().unwrap();
     let url = format!("https://chat.test:{}", listen.port());
     let args = format!(
-        "--url {url} --listen {listen} --acme-directory https://{acme}/dir --acme-ca pebble.pem"
+        "--url {url} --no-backups --listen {listen} --acme-directory https://{acme}/dir --acme-ca pebble.pem"
     );
 
     server.spawn(&args).await;
@@ -161,7 +161,7 @@ async fn certificate_files_are_reloaded_unless_they_are_invalid() {
     server.write("first.pem", &server.read("edge.pem"));
     let listen = free_address().await;
     let url = format!("https://chat.test:{}", listen.port());
-    server.start(&format!("--url {url} --listen {listen} --tls-cert edge.pem --tls-key edge.key --world three-regions")).await;
+    server.start(&format!("--url {url} --no-backups --listen {listen} --tls-cert edge.pem --tls-key edge.key --world three-regions")).await;
     server.certificate("edge", "other.test", 2020..2200);
     server.reload("not valid for the name").await;
     let request = format!("-H origin:https://evil.test {url}/v1/config");
@@ -184,7 +184,9 @@ async fn the_nginx_configuration_of_the_guide_forwards_sessions_and_addresses() 
     let (url, direct) = (format!("https://chat.test:{}", front.port()), format!("http://{back}"));
     server.write("limits.toml", "[edge]\nconnections_per_address = 1\n");
     let ready = server
-        .start(&format!("--url {url} --behind-proxy --listen {back} --limits limits.toml"))
+        .start(&format!(
+            "--url {url} --no-backups --behind-proxy --listen {back} --limits limits.toml"
+        ))
         .await;
     let _nginx = nginx(&server, front, back);
     let config = format!("{url}/v1/config");

@@ -10,7 +10,7 @@ use crate::text;
 /// Starts a server with the admin Ann and the member Bob, and returns both and Bob's ID.
 async fn team(server: &mut Server) -> (User, User, String) {
     let url = format!("http://{}", free_address().await);
-    let ready = server.start(&format!("--url {url}")).await;
+    let ready = server.start(&format!("--url {url} --no-backups")).await;
     register(&url, &ready["setup_code"], "ann").await;
     let ann = log_in(&url, "ann").await;
     let invitation = ann.request_ok("POST", "/v1/invitations", json!({})).await;

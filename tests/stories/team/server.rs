@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Output, Stdio};
+use std::process::{ExitStatus, Output, Stdio};
 
 use hearth_stories::mesh::hearth;
 use hearth_stories::process::{Signal, signal};
@@ -37,12 +37,14 @@ pub(super) struct Server {
     dir: TempDir,
     /// The binary of later commands.
     pub(super) program: PathBuf,
+    /// Further variables of later commands.
+    pub(super) env: Vec<(&'static str, String)>,
 }
 
 impl Server {
     pub(super) fn new() -> Self {
         let program = hearth().canonicalize().unwrap();
-        Self { process: None, dir: tempfile::tempdir().unwrap(), program }
+        Self { process: None, dir: tempfile::tempdir().unwrap(), program, env: Vec::new() }
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -74,7 +76,7 @@ impl Server {
             if program == "hearth" { Command::new(&self.program) } else { Command::new(program) };
         command.args(args.split_whitespace()).current_dir(&self.dir);
         command.env("HEARTH_DATA", "data").env("HEARTH_WITNESS_DIR", self.path("witness"));
-        command.stdin(Stdio::null()).kill_on_drop(true);
+        command.envs(self.env.clone()).stdin(Stdio::null()).kill_on_drop(true);
         command
     }
 
@@ -120,10 +122,14 @@ impl Server {
 
     /// Sends SIGTERM, and waits for a graceful shutdown.
     pub(super) async fn stop(&mut self) {
+        let status = self.try_stop().await;
+        assert!(status.success(), "{status}");
+    }
+
+    pub(super) async fn try_stop(&mut self) -> ExitStatus {
         let mut process = self.process.take().unwrap();
         signal(process.id().unwrap(), Signal::SIGTERM);
-        let status = tokio::time::timeout(HANG_TIMEOUT, process.wait()).await.unwrap().unwrap();
-        assert!(status.success(), "{status}");
+        tokio::time::timeout(HANG_TIMEOUT, process.wait()).await.unwrap().unwrap()
     }
 
     /// Sends SIGHUP, and waits until the log contains `text`.

@@ -19,7 +19,6 @@ use self::inspect::Inspect;
 use self::prune::Prune;
 use self::restore::Restore;
 use self::settings::Extract;
-use crate::backup_zone::concise;
 
 /// Back up and restore messages, service state and files
 #[derive(Subcommand, Debug)]
@@ -68,5 +67,5 @@ pub fn run(command: Command) -> anyhow::Result<()> {
         Command::Settings(options) => block_on(settings::run(options)),
         Command::Prune(options) => block_on(prune::run(options)),
     };
-    outcome.map_err(concise)
+    outcome.map_err(backup::concise)
 }

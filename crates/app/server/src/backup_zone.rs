@@ -5,8 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, anyhow, ensure};
-use backup::{CreateOptions, Location, Place, Repository, Settings, Summary, ZoneAccess};
-use compliance::clock::Clock;
+use backup::{CreateOptions, Location, Place, Settings, Summary, ZoneAccess};
 use objects::{Access, BucketConfig, FormatError, Path, Scope, Storage};
 use serde::{Deserialize, Serialize};
 use service::Egress;
@@ -37,37 +36,8 @@ impl BackupRequest {
         ensure_own_backups(&self.to.url, &zone.zone.name)?;
         let _unless_used = self.to.new_folders(&zone.zone);
         let repository = self.to.create(&zone.kms.egress, &zone.zone).await?;
-        // A full destination needs this to make any further backup. A failure is reported below.
-        let earlier = Box::pin(prune(zone, &repository, true)).await.unwrap_or_default();
-        let mut summary = Box::pin(backup::create(zone, &repository, &self.options, settings))
-            .await
-            .map_err(concise)?;
-        let is_routine = self.options.is_routine && summary.complete;
-        match Box::pin(prune(zone, &repository, is_routine)).await {
-            Ok(warning) => summary.warnings.extend(warning.or(earlier)),
-            Err(error) => {
-                let error = concise(error).to_string();
-                summary.warnings.push(format!("expired backups were not deleted: {error}"));
-                summary.prune_error = Some(error);
-            }
-        }
-        Ok(summary)
+        Box::pin(backup::create_and_prune(zone, &repository, &self.options, settings)).await
     }
-}
-
-/// Deletes the expired backups of a repository that the zone owns, and returns any warning. A routine
-/// call reads no manifest unless one has expired.
-async fn prune(
-    zone: &ZoneAccess,
-    repository: &Repository,
-    is_routine: bool,
-) -> anyhow::Result<Option<String>> {
-    let (keep, clock) = (zone.zone.backups_kept, Clock::read(&*zone.raw, &zone.zone).await?);
-    if is_routine && !backup::has_expired(repository, keep, &clock).await? {
-        return Ok(None);
-    }
-    ensure!(backup::is_owner(zone, repository).await?, "another mesh owns the destination");
-    Ok(Box::pin(backup::prune(repository, keep, &clock)).await?.warning)
 }
 
 /// Refuses to write as root where another user's server writes, because it could neither replace nor
@@ -88,22 +58,6 @@ pub(crate) fn ensure_own_backups(url: &str, zone: &str) -> anyhow::Result<()> {
     let Some(root) = url.strip_prefix("file://").map(std::path::Path::new) else { return Ok(()) };
     let folder = root.join(zone);
     ensure_same_user(if folder.exists() { &folder } else { root })
-}
-
-/// Shortens the errors of buckets, each of which repeats its causes.
-pub(crate) fn concise(error: anyhow::Error) -> anyhow::Error {
-    const METADATA_SERVICE: &str = "169.254.169.254";
-    const NO_CREDENTIALS: &str = "the environment has no credentials for a bucket";
-    let mut text = error.to_string();
-    for cause in error.chain().map(|cause| cause.to_string()) {
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    if text.contains(METADATA_SERVICE) && !text.contains(NO_CREDENTIALS) {
-        return anyhow!("{NO_CREDENTIALS}, and no instance role is available: {text}");
-    }
-    anyhow!(text)
 }
 
 /// The operation for which a zone is opened.

@@ -1,6 +1,7 @@
 //! The checks of `hearth doctor` that a deployed node and the local mesh have in common. They send
 //! real requests with the configured credentials, run concurrently, and leave nothing behind.
 
+mod backups;
 mod cold;
 mod peers;
 mod services;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use topology::World;
 use wire::{RegionId, ZoneId};
 
+pub(crate) use self::backups::check_backup;
 pub(crate) use self::cold::{check_cold_history, has_cold_history};
 pub(crate) use self::peers::check_peer;
 pub(crate) use self::services::check_services;

@@ -5,6 +5,7 @@
 //! | [`local_mesh`] | `hearth up`: every node of a world in one process |
 //! | [`node_process`] | `hearth core`, `edge` and `worker`: one node of a deployment |
 //! | `assembly` | builds a node, in the same way for both |
+//! | `backup_drills` | tests the restore of a running backup, in the same way for both |
 //! | `founding` | stores the founding record, and compares the world with it |
 //! | `reload` | reports the parts of a reload, in the same way for both |
 //! | `residency` | searches for data outside its tenant's zone |
@@ -26,6 +27,7 @@
 mod assembly;
 pub mod authority;
 pub mod backup_command;
+mod backup_drills;
 mod backup_zone;
 mod doctor;
 pub mod doctor_command;

@@ -7,9 +7,10 @@
 //! through `control`.
 //!
 //! With `--url` it is a production server: one edge serves the `site`, `acme` provides its
-//! certificate, and `schedule` makes backups.
+//! certificate, and `running_backup` ships its changes to the `destination`.
 
 mod acme;
+mod backup_choice;
 pub(crate) mod backups;
 mod banner;
 mod certificates;
@@ -19,6 +20,7 @@ mod control;
 mod copies;
 mod data;
 mod demo_app;
+mod destination;
 mod doctor;
 pub(crate) mod export;
 mod external_files;
@@ -31,7 +33,7 @@ mod reload;
 mod replica;
 mod residency;
 mod resources;
-mod schedule;
+mod running_backup;
 mod scrape;
 mod site;
 mod witnesses;
@@ -56,10 +58,11 @@ use wire::{NodeId, NodeRole, RegionId};
 
 use self::city::City;
 use self::data::Data;
+use self::destination::{BackupOptions, Destination};
 use self::first_run::Setup;
 use self::region::Region;
 use self::resources::{ResourceOptions, Resources};
-use self::schedule::Schedule;
+use self::running_backup::RunningBackup;
 use self::site::{Security, Site, SiteOptions};
 use crate::assembly::{Node, panic_problem};
 use crate::limits::UpLimits;
@@ -88,13 +91,8 @@ pub struct Options {
     data: DataDir,
     #[command(flatten)]
     site: SiteOptions,
-    /// Make incremental backups in file:///DIRECTORY, or in s3://, gs:// or az:// followed by
-    /// BUCKET/PREFIX, and delete the expired ones
-    #[arg(long, value_name = "URL")]
-    backup_to: Option<backup::Location>,
-    /// Seconds between backups
-    #[arg(long, value_name = "SECONDS", default_value_t = 900, requires = "backup_to", value_parser = clap::value_parser!(u64).range(1..=604_800))]
-    backup_every: u64,
+    #[command(flatten)]
+    backups: BackupOptions,
     /// Simulate the world's inter-region latency on mesh links and store replication
     #[arg(long)]
     wan: bool,
@@ -167,7 +165,7 @@ struct LocalWorld {
 /// Runs the mesh until Ctrl-C or SIGTERM. A demo also stops when its terminal closes.
 ///
 /// # Errors
-/// Fails if the mesh cannot start.
+/// Fails if the mesh cannot start, or if its last changes do not reach the backup.
 pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let control =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -189,7 +187,7 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
     let dir = options.data.path()?;
     data::check_location(&dir)?;
     let mut data = Data::open(&dir)?;
-    let (resources, schedule) = open(&control, &mut data, &options, site)?;
+    let (resources, destination) = open(&control, &mut data, &options, site)?;
     let (otlp, trace_ratio) = (options.otlp.clone(), options.trace_ratio);
     let telemetry = traces::Config { otlp, trace_ratio, ..traces::Config::default() };
     let traces =
@@ -198,16 +196,20 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
         control.block_on(backup::status::publish(&*resources.store.store(zone.regions[0]), zone));
     }
     let mesh = Arc::new(LocalWorld::new(resources));
+    let mut backup = destination.map(|it| RunningBackup::new(it, &mesh.resources));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
     let outcome = match started {
-        Ok(()) => control.block_on(serve(&mesh, &data, &options, traffic, schedule, &mut signals)),
+        Ok(()) => {
+            control.block_on(serve(&mesh, &data, &options, traffic, backup.as_mut(), &mut signals))
+        }
         Err(error) => Err(error),
     };
     let stopped = control.block_on(mesh.stop());
+    let shipped = backup.map_or(Ok(()), |backup| control.block_on(backup.finish()));
     control.block_on(traces.stop());
     control.shutdown_timeout(Duration::from_secs(1));
     mesh.resources.store.close();
-    outcome.and(stopped)
+    outcome.and(stopped).and(shipped)
 }
 
 /// Checks the configuration, and opens the store. The checks that need no world come
@@ -217,9 +219,9 @@ fn open(
     data: &mut Data,
     options: &Options,
     site: Option<Arc<Site>>,
-) -> anyhow::Result<(Resources, Option<Schedule>)> {
+) -> anyhow::Result<(Resources, Option<Destination>)> {
     let url = site.as_ref().map(|site| site.url.origin.as_str());
-    data.check_purpose(url, schedule::earlier_option(data.dir()).as_deref())?;
+    data.check_purpose(url)?;
     // This also keeps the port from being assigned to another listener.
     let _reserved = site.as_ref().map(|site| control.block_on(site.reserve())).transpose()?;
     let has_remote_clients = site.as_deref().is_some_and(Site::has_remote_clients);
@@ -231,13 +233,8 @@ fn open(
         None if options.no_services => services,
         None => services.with_defaults(),
     };
-    let schedule = match &options.backup_to {
-        Some(to) => {
-            let schedule = Schedule::new(to, options.backup_every, data, &services, url.is_some());
-            Some(control.block_on(schedule)?)
-        }
-        None => None,
-    };
+    let destination =
+        control.block_on(options.backups.destination(data, &services, url.is_some()))?;
     let loaded = match url {
         Some(url) => data.production_world(options.world.as_deref(), url)?,
         None => data.world(options.world.as_deref())?,
@@ -272,27 +269,26 @@ fn open(
         redis,
     };
     let opened = Resources::open(data, loaded, ports, &settings);
-    // The store's own error suggests accepting the loss, which the schedule would refuse.
-    if let (Some(schedule), Err(error)) = (&schedule, &opened)
+    // The store's own error suggests accepting the loss, which the destination would refuse.
+    if let (Some(destination), Err(error)) = (&destination, &opened)
         && let Some(OpenError::Destroyed { emptied: Some(id), .. }) = error.downcast_ref()
         && let Some(zone) = world.zone(*id)
     {
-        schedule.check_emptied(zone, data.dir())?;
+        destination.check_emptied(zone, data.dir())?;
     }
     let (mut resources, report) = opened?;
     print_recovery_findings(&report);
     control.block_on(resources.unlock())?;
-    if let Some(schedule) = schedule.as_ref().filter(|_| !report.unsettled.is_empty()) {
-        control.block_on(schedule.check_owner(&resources))?;
+    if let Some(destination) = destination.as_ref().filter(|_| !report.unsettled.is_empty()) {
+        control.block_on(destination.check_owner(&resources))?;
     }
     control.block_on(losses::settle(&mut resources, &report, accept_loss, accept_cold_loss))?;
     control.block_on(losses::warn_of_unserved_history(&resources));
-    if let Some(schedule) = &schedule {
-        control.block_on(schedule.attach(&resources))?;
-    } else if let Some(hint) = schedule::resumption_hint(data.dir()) {
-        tracing::warn!(%hint, "scheduled backups are now off");
+    match &destination {
+        Some(destination) => control.block_on(destination.attach(&resources))?,
+        None => control.block_on(options.backups.end_backups(&resources))?,
     }
-    Ok((resources, schedule))
+    Ok((resources, destination))
 }
 
 fn zone_and_server(text: &str) -> Result<(String, String), String> {
@@ -316,7 +312,7 @@ async fn serve(
     data: &Data,
     options: &Options,
     traffic: DemoTraffic,
-    schedule: Option<Schedule>,
+    mut backup: Option<&mut RunningBackup>,
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
     let tasks = Tasks::new("up");
@@ -393,13 +389,19 @@ async fn serve(
             tasks.spawn_until_stop("clock", compliance::clock::follow(store, zone.clone()));
         }
     }
-    if let Some(schedule) = schedule {
-        tasks.spawn_until_stop("backups", schedule.run(Arc::clone(&mesh.resources)));
+    if let Some(backup) = &mut backup {
+        backup.start(&tasks);
     }
     if options.json {
         out::json(&ready(mesh, &local, setups.first()))?;
     } else {
-        banner::print(mesh, &local, data.dir(), &setups)?;
+        banner::print(
+            mesh,
+            &local,
+            data.dir(),
+            &setups,
+            backup.as_deref().map(RunningBackup::url),
+        )?;
     }
     let whole = Arc::clone(mesh);
     let problems = move || whole.regions.iter().flat_map(|region| region.problems()).collect();

@@ -445,7 +445,7 @@ impl Process {
         let world = Arc::clone(&context.world);
         let deployment =
             Deployment::new(config.clone(), services.clone(), world, connection.clone())?;
-        *shared.backups.lock() = deployment.start_backups(&store)?;
+        *shared.backups.lock() = deployment.start_backups(&store, &shared.tasks)?;
         if shared.store.set(connection).is_err() || shared.services.set(services.clone()).is_err() {
             bail!("the node was started twice");
         }

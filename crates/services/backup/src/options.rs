@@ -31,8 +31,6 @@ pub struct CreateOptions {
     pub is_snapshot: bool,
     /// See [`Manifest::was_stopped`](crate::Manifest::was_stopped).
     pub is_stopped: bool,
-    #[serde(default)]
-    pub is_routine: bool,
     /// The newest backup of a copy of this mesh whose changes are abandoned. The destination is then
     /// taken over from that copy.
     #[serde(default)]

@@ -3,6 +3,8 @@
 //! the clock, long downtimes and full disks. After every step, the mesh is compared with a model of
 //! what must exist and what must be gone.
 
+mod losses;
+
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
 

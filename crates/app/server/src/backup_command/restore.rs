@@ -4,7 +4,6 @@ use anyhow::{Context as _, bail};
 use backup::{Check, Later, RestoreOptions, Skip};
 use clap::Args;
 use compliance::decisions::Counts;
-use control_api::discovery::URL_FILE;
 use control_api::out;
 use wire::TenantId;
 
@@ -21,8 +20,8 @@ pub struct Restore {
     selection: Selection,
     #[command(flatten)]
     mesh: Mesh,
-    /// Use at least this era of epochs. Needed only for read-only backups, or if another copy of them
-    /// was restored before
+    /// Use at least this era of epochs. Needed only if another copy of these backups was restored
+    /// before
     #[arg(long, value_name = "N")]
     era: Option<u8>,
     /// Restore a backup even though it is known to lack data, or a part of the later log is missing
@@ -99,22 +98,13 @@ pub(super) async fn run(options: Restore) -> anyhow::Result<()> {
             out::line(format!("  later decisions that stay in force: {counts}"))?;
         }
     }
-    if mesh.config.is_none() && mesh.data.path()?.join(URL_FILE).exists() {
-        out::note(
-            "hearth: start the server as before, with --url and --backup-to, which takes the \
-             destination over. To rehearse a restore, use `hearth backup drill` instead",
-        );
+    if mesh.config.is_none() && backups::has_destination(&mesh.data.path()?) {
         return Ok(());
     }
-    let target = match &mesh.config {
-        Some(file) => format!(" --config {}", file.display()),
-        None => control_api::discovery::data_argument(&mesh.data.path()?),
-    };
-    out::note(format_args!(
-        "hearth: the restored mesh writes nothing to these backups, not even its erasures. If it \
-         replaces the original, run `hearth backup create{target} --to URL` now to take the \
-         destination over. Do not do that in a drill"
-    ));
+    out::note(
+        "hearth: the restored mesh writes nothing to these backups until it has them as its \
+         destination. See docs/guides/backup.md",
+    );
     Ok(())
 }
 

@@ -45,8 +45,8 @@ pub(super) struct Selection {
     /// Use this backup instead of the newest. Repeat it if zones were backed up separately
     #[arg(long, value_name = "ID")]
     pub(super) backup: Vec<String>,
-    /// Use the newest intact backup that is not later than this: an RFC 3339 time, a Unix time or an
-    /// age such as 2h
+    /// Use the state of this second instead of the latest: an RFC 3339 time, a Unix time or an age
+    /// such as 2h
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "backup")]
     pub(super) at: Option<u64>,
 }
@@ -92,8 +92,10 @@ impl Selection {
                         out::note(format_args!("warning: zone {}: {warning}", repository.zone));
                     }
                     opened
-                } else {
+                } else if id.is_some() {
                     Backup::open(&repository, id.as_deref(), check).await?
+                } else {
+                    Box::pin(Backup::latest(&repository, check)).await?
                 };
                 Box::pin(backup::read_mirror(&opened)).await?;
                 chosen.push(opened);

@@ -116,6 +116,11 @@ impl Writer {
         self.current.lock().world.clone()
     }
 
+    /// Returns the content of the world file in effect.
+    pub(crate) fn text(&self) -> String {
+        self.current.lock().text.clone()
+    }
+
     /// Returns the current world and record.
     pub(crate) fn read(&self) -> anyhow::Result<LoadedWorld> {
         let current = self.current.lock();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
 use auth::private::TEMP_PREFIX;
-use backup::{Backup, Location, Settings, Summary, ZoneAccess};
+use backup::{Backup, CreateOptions, Location, Settings, Summary, ZoneAccess};
 use control_api::discovery::{LocalMesh, URL_FILE};
 use control_api::out;
 use kms::Kms;
@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use topology::world::Zone;
 use topology::{Founding, World};
 
+use super::backup_choice::{self, Choice};
 use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::external_files::ExternalFiles;
 use super::replica;
@@ -31,11 +32,12 @@ use crate::services::Services;
 const KMS: &str = "kms.toml";
 pub(super) const DEV_KEY: &str = "keys/dev.pem";
 pub(crate) const STREAM_KEY: &str = "keys/stream.pem";
-/// The files with which a restored mesh keeps its addresses and accepts the same tokens.
+/// The files with which a restored mesh keeps its addresses and backups, and accepts the same tokens.
 const SETTINGS: &[&str] = &[
     WORLD,
     URL_FILE,
     "ports.json",
+    backup_choice::FILE,
     KMS,
     DEV_KEY,
     STREAM_KEY,
@@ -204,20 +206,24 @@ impl LocalData {
     }
 
     pub(crate) async fn back_up(&self, mut request: BackupRequest) -> anyhow::Result<Summary> {
-        ensure_outside(&request.to, Some(&request.zone), &self.dir)
-            .with_context(|| request.to.url.clone())?;
-        let (zone, mut warnings) = self.zone(&request.zone, Purpose::Backup).await?;
-        // The world file may have an edit that was rejected, or has not been reloaded yet.
-        let mut settings = Settings::from([(WORLD.to_owned(), self.world_text.clone().into())]);
-        for name in setting_names(&request.zone).into_iter().filter(|name| name != WORLD) {
-            match fs::read(self.dir.join(&name)) {
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                content => _ = settings.insert(name.clone(), content.context(name)?.into()),
-            }
-        }
-        // A restore prefers the newest version, which must not replace an encrypted zone's valid one.
-        if settings.get(KMS).is_some_and(|content| !is_valid_kms_file(content)) {
-            settings.remove(KMS);
+        let settings = settings(&self.dir, self.world_text.clone(), &request.zone)?;
+        let BackupRequest { zone, to, options } = &mut request;
+        let zone = Box::pin(self.prepare(to, zone, &settings, options)).await?;
+        let warnings = std::mem::take(&mut request.options.warnings);
+        request.execute(&zone, warnings, &settings).await
+    }
+
+    /// Opens a zone for a backup, and describes this directory in its options.
+    pub(super) async fn prepare(
+        &self,
+        to: &Location,
+        name: &str,
+        settings: &Settings,
+        options: &mut CreateOptions,
+    ) -> anyhow::Result<ZoneAccess> {
+        ensure_outside(to, Some(name), &self.dir).with_context(|| to.url.clone())?;
+        let (zone, mut warnings) = self.zone(name, Purpose::Backup).await?;
+        if !settings.contains_key(KMS) && self.dir.join(KMS).exists() {
             warnings.push(format!("{KMS} is not included: it is invalid"));
         }
         warnings.extend(ExternalFiles::load(&self.dir)?.warnings());
@@ -229,19 +235,44 @@ impl LocalData {
                 "the keys that kms.toml lists are not included, and a restore needs them".into(),
             );
         }
-        if settings.contains_key(&generated_key(&request.zone)) {
+        if settings.contains_key(&generated_key(name)) {
             let warning = "the backup includes the generated KMS key, so anyone who can read it \
                            can decrypt it; rewrap with a key in kms.toml, and then move the \
                            generated one out of the data directory";
             warnings.push(warning.to_owned());
         }
-        request.options.directory = witnesses::last_record(&self.dir);
-        request.options.copy = copies::id(&self.dir);
-        request.options.copies = witnesses::other_copies(&self.dir, self.founding.mesh_id);
-        request.options.is_stopped = self.lock.is_some();
-        request.options.is_snapshot = self.is_snapshot;
-        request.execute(&zone, warnings, &settings).await
+        options.warnings = warnings;
+        options.directory = witnesses::last_record(&self.dir);
+        options.copy = copies::id(&self.dir);
+        options.copies = witnesses::other_copies(&self.dir, self.founding.mesh_id);
+        let running = options.copies.iter().filter(|(_, dir)| Data::is_locked(dir));
+        options.running_copies = running.map(|(record, _)| record.clone()).collect();
+        options.is_stopped = self.lock.is_some();
+        options.is_snapshot = self.is_snapshot;
+        Ok(zone)
     }
+}
+
+/// Reads the files that a zone's backup includes. `world` is the text in effect, because the file may
+/// have an edit that was rejected, or has not been reloaded yet.
+pub(super) fn settings(dir: &Path, world: String, zone: &str) -> anyhow::Result<Settings> {
+    let mut settings = Settings::from([(WORLD.to_owned(), world.into())]);
+    for name in setting_names(zone).into_iter().filter(|name| name != WORLD) {
+        match fs::read(dir.join(&name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            content => _ = settings.insert(name.clone(), content.context(name)?.into()),
+        }
+    }
+    // A restore prefers the newest version, which must not replace an encrypted zone's valid one.
+    if settings.get(KMS).is_some_and(|content| !is_valid_kms_file(content)) {
+        settings.remove(KMS);
+    }
+    // The rest of that file describes this machine.
+    if let Some(Choice { destination, .. }) = Choice::load(dir).ok().flatten() {
+        let choice = serde_json::to_vec(&Choice { destination, ..Choice::default() })?;
+        settings.insert(backup_choice::FILE.to_owned(), choice.into());
+    }
+    Ok(settings)
 }
 
 fn zone_by_name<'a>(world: &'a World, name: &str) -> anyhow::Result<&'a Zone> {
@@ -302,7 +333,7 @@ pub(crate) async fn restore(
     let mut backups: Vec<&Backup> = backups.iter().collect();
     backups.sort_by_key(|backup| backup.manifest().summary().created_ms);
     let settings = read_settings(&backups).await?;
-    let line = |backup: &&Backup| format!("{} {}\n", backup.manifest().zone, backup.manifest().id);
+    let line = |backup: &&Backup| format!("{} {}\n", backup.manifest().zone, backup.point());
     let marker: String = backups.iter().map(line).collect();
     let text = String::from_utf8_lossy(&settings[WORLD]).into_owned();
     let world = World::parse(&text);
@@ -322,7 +353,7 @@ pub(crate) async fn restore(
     if backup_zone::has_buckets(&services) {
         for original in witnesses::other_copies(dir, founding.mesh_id).values() {
             ensure!(
-                Data::try_open(original)?.is_some(),
+                !Data::is_locked(original),
                 "the mesh in {} is still running, and may use these buckets. Stop it, or use \
                  `hearth backup drill`",
                 original.display()
@@ -364,6 +395,7 @@ pub(crate) async fn restore(
         return Ok(repeated);
     }
     target.store.close();
+    continue_backups(dir, &zones)?;
     copies::assign_id(dir)?;
     witnesses::check_restored(&store_options(dir, &target.world))?;
     for zone in &target.world.zones {
@@ -390,6 +422,28 @@ pub(crate) async fn restore(
     fs::remove_file(dir.join(RESTORE_MARKER))?;
     fs::File::open(dir)?.sync_all()?;
     Ok(repeated)
+}
+
+/// Makes a restored server back up to where it was restored from, unless it had chosen to have no
+/// backups. The original's destination may be another, which a test of a copy must not take over.
+fn continue_backups(dir: &Path, zones: &[(ZoneAccess, &Backup)]) -> anyhow::Result<()> {
+    let had_backups = match Choice::load(dir) {
+        Ok(Some(choice)) => !choice.destination.is_empty(),
+        Ok(None) | Err(_) => dir.join(URL_FILE).exists(),
+    };
+    let Some((_, newest)) = zones.last().filter(|_| had_backups) else { return Ok(()) };
+    Choice { destination: newest.url().to_owned(), ..Choice::default() }.save(dir)?;
+    out::note(format_args!(
+        "hearth: start the server as before. It then backs up to {}, and takes that destination \
+         over, unless you pass another --backup-to. To rehearse a restore, use `hearth backup drill`",
+        newest.url()
+    ));
+    Ok(())
+}
+
+/// Returns whether `hearth up` would back a data directory up.
+pub(crate) fn has_destination(dir: &Path) -> bool {
+    Choice::load(dir).ok().flatten().is_some_and(|it| !it.destination.is_empty())
 }
 
 async fn is_untouched(zones: &[(ZoneAccess, &Backup)]) -> bool {

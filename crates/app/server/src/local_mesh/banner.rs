@@ -20,11 +20,12 @@ pub(super) fn print(
     local: &LocalMesh,
     dir: &Path,
     setups: &[Setup],
+    backups: Option<&str>,
 ) -> io::Result<()> {
     if let Some(site) = &mesh.resources.site {
         out::line(format_args!("\n  Hearth is up at {}", site.url.origin))?;
         setup_links(setups)?;
-        return production(mesh, site, local, dir);
+        return production(site, local, dir, backups);
     }
     if mesh.resources.dev_login.is_some() {
         pages(local, mesh.resources.city.is_some())?;
@@ -50,9 +51,8 @@ fn setup_links(setups: &[Setup]) -> io::Result<()> {
     setups.iter().try_for_each(|setup| out::line(format_args!("    {}", setup.url)))
 }
 
-fn production(mesh: &LocalWorld, site: &Site, local: &LocalMesh, dir: &Path) -> io::Result<()> {
-    let is_configured = mesh.resources.backups.lock().values().any(|status| status.configured);
-    let backups = if is_configured { "on" } else { "none; add --backup-to URL" };
+fn production(site: &Site, local: &LocalMesh, dir: &Path, backups: Option<&str>) -> io::Result<()> {
+    let backups = backups.unwrap_or("none; add --backup-to URL");
     out::line(format_args!("\n  Listening on    {}", site.listen))?;
     out::line(format_args!("  Data directory  {}", dir.display()))?;
     out::line(format_args!("  Backups         {backups}"))?;

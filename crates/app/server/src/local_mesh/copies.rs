@@ -31,8 +31,8 @@ pub(super) fn detach(dir: &Path) -> anyhow::Result<u64> {
         assign_id(dir)?;
         fs::remove_file(dir.join(NEW)).context(NEW)?;
         out::note(format_args!(
-            "warning: {} is a copy, so it mirrors no erasures or other decisions to the backups of \
-             its original. If it replaces the original, rename or delete that, and create a backup",
+            "warning: {} is a copy. If it has a backup destination, it takes that over from its \
+             original, unless that is running. To try a copy, start it with --no-backups",
             dir.display()
         ));
     }

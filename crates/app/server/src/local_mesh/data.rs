@@ -9,7 +9,7 @@
 //! | `kms.toml` | optional: other KMS keys for encrypted zones |
 //! | `world.toml` | the world that the mesh was last started with |
 //! | `url` | the last `--url`, which keeps the directory from being started as a demo |
-//! | `backup-schedule.json` | the destination and the times of the last scheduled backups |
+//! | `backup-schedule.json` | the backup destination, or the choice to have none |
 //! | `founding` | the founding record, of which each region has a copy |
 //! | `files-copied` | exists once the files have been copied to added regions |
 //! | `external-witness`, `decisions.witness/` | the records that reveal an older copy |
@@ -94,6 +94,12 @@ impl Data {
         }
     }
 
+    /// Returns whether a process is using a data directory.
+    pub(super) fn is_locked(dir: &Path) -> bool {
+        let lock = File::open(dir.join("hearth.lock"));
+        lock.is_ok_and(|it| matches!(it.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
     pub(super) fn dir(&self) -> &Path {
         &self.dir
     }
@@ -105,11 +111,7 @@ impl Data {
     }
 
     /// Keeps demos and production servers out of each other's directories. `url` is that of `--url`.
-    pub(super) fn check_purpose(
-        &self,
-        url: Option<&str>,
-        backup_option: Option<&str>,
-    ) -> anyhow::Result<()> {
+    pub(super) fn check_purpose(&self, url: Option<&str>) -> anyhow::Result<()> {
         let dir = self.dir.display();
         let marker = self.dir.join(URL_FILE);
         let is_production = marker.try_exists()?;
@@ -117,11 +119,10 @@ impl Data {
             ensure!(
                 !is_production,
                 "{dir} belongs to a production server, and a demo would let anyone sign in to it: \
-                 run `hearth up --url {}{}{}` with any other options of its last start, or give \
+                 run `hearth up --url {}{}` with any other options of its last start, or give \
                  the demo another --data DIR",
                 fs::read_to_string(&marker).unwrap_or_default().trim(),
-                data_argument(&self.dir),
-                backup_option.map(|option| format!(" {option}")).unwrap_or_default()
+                data_argument(&self.dir)
             );
             return Ok(());
         }

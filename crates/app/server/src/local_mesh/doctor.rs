@@ -9,22 +9,28 @@ use control_api::RegionState;
 use mesh::Prober;
 use store::Store;
 use topology::world::Zone;
+use wire::client::http::BackupsResponse;
 use wire::{NodeId, NodeRole};
 
 use super::LocalWorld;
+use super::backup_choice::Choice;
 use super::backups::LocalData;
 use super::region::Region;
 use super::resources::Resources;
 use crate::doctor::{self, Check, Checks};
 
-/// Gives running regions time to become ready, because a takeover in progress is not a fault.
+/// Gives running regions time to become ready, because a takeover in progress is not a fault. Nor is
+/// a backup that has only just started.
 pub(super) async fn settle(mesh: &LocalWorld) {
+    let is_starting = |it: &BackupsResponse| {
+        let is_recent = it.last_success_ms.is_some_and(|ms| ms + 60_000 > tasks::clock::unix_ms());
+        it.configured && it.error.is_none() && !is_recent
+    };
     for _ in 0..50 {
-        if mesh
-            .regions
-            .iter()
-            .all(|it| it.status().state != RegionState::Up || it.problems().is_empty())
-        {
+        let mut regions = mesh.regions.iter();
+        let is_ready =
+            regions.all(|it| it.status().state != RegionState::Up || it.problems().is_empty());
+        if is_ready && !mesh.resources.backups.lock().values().any(is_starting) {
             return;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -87,24 +93,7 @@ pub(super) fn run(mesh: &LocalWorld, healths: &[RegionHealth]) -> anyhow::Result
             ));
         }
     }
-    for status in resources.backups.lock().values().filter(|status| status.configured) {
-        checks.record(match &status.error {
-            None => Check::passed("bucket", "the last scheduled backup has not failed"),
-            Some(error) => Check::failed(
-                "bucket",
-                error,
-                "correct the file that the error names, or repair the destination of --backup-to",
-            ),
-        });
-        if let Some(error) = &status.prune_error {
-            let hint = "allow the server to delete expired backups at the destination";
-            checks.record(Check::failed("bucket", error, hint));
-        }
-    }
-    let has_schedule = resources.backups.lock().values().any(|status| status.configured);
-    if !has_schedule && let Some(hint) = super::schedule::resumption_hint(&resources.data_dir) {
-        checks.record(Check::failed("bucket", "scheduled backups are now off", &hint));
-    }
+    check_backups(&mut checks, resources);
     doctor::check_issuers(&mut checks, world);
     let mut results = Vec::new();
     control_api::runtime::block_on(async {
@@ -112,6 +101,18 @@ pub(super) fn run(mesh: &LocalWorld, healths: &[RegionHealth]) -> anyhow::Result
         Ok(())
     })?;
     Ok(results)
+}
+
+fn check_backups(checks: &mut Checks<'_>, resources: &Resources) {
+    let statuses = resources.backups.lock().clone();
+    for zone in &resources.world.zones {
+        let Some(status) = statuses.get(&zone.id).filter(|it| it.configured) else { continue };
+        doctor::check_backup(zone, status).into_iter().for_each(|check| checks.record(check));
+    }
+    if resources.site.is_some() && !matches!(Choice::load(&resources.data_dir), Ok(Some(_))) {
+        let hint = "restart it once with --backup-to, or with --no-backups to do without";
+        checks.record(Check::failed("bucket", "the server makes no backups", hint));
+    }
 }
 
 /// Reads the copies of all regions, and the catalogue of the first region that responds.

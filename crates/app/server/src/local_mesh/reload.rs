@@ -12,7 +12,7 @@ use edge::Tls;
 use topology::World;
 
 use super::site::{self, Security};
-use super::{LocalWorld, schedule, scrape};
+use super::{LocalWorld, scrape};
 use crate::assembly::Component;
 use crate::reload::{combine, without_tenants};
 
@@ -54,7 +54,7 @@ impl LocalWorld {
     /// Sets or clears the error that the admins of all tenants see.
     pub(super) fn set_certificate_error(&self, error: Option<&str>) {
         for zone in &self.resources.world.zones {
-            schedule::update(&self.resources, zone, |status| {
+            self.resources.update_backup_status(zone, |status| {
                 status.certificate_error = error.map(str::to_owned);
             });
         }

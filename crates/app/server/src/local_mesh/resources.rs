@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use region_cache::{RedisOptions, RegionCache};
 use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions, OpenReport};
+use topology::world::Zone;
 use topology::{Founding, World};
 use wire::client::http::BackupsResponse;
 use wire::{NodeId, NodeRole, RegionId, ZoneId};
@@ -219,6 +220,15 @@ impl Resources {
             self.unlocked.insert(region.id, unlocked);
         }
         Ok(())
+    }
+
+    /// Changes the response to `GET /v1/backups` for a zone's tenants.
+    pub(super) fn update_backup_status(
+        &self,
+        zone: &Zone,
+        change: impl FnOnce(&mut BackupsResponse),
+    ) {
+        change(self.backups.lock().entry(zone.id).or_default());
     }
 
     /// Returns the store as the nodes of a region use it.

@@ -10,13 +10,15 @@ use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, join_all};
 use parking_lot::Mutex;
 use store_cql::Scylla;
+use tasks::Tasks;
 use topology::world::Zone;
 use topology::{Founding, World};
 use wire::RegionId;
 
-use super::config::CoreConfig;
+use super::config::{CoreConfig, NODE_VARIABLE};
 use super::context::read_world;
 use super::store;
+use crate::backup_drills::Drills;
 use crate::backup_zone::{self, Folders, Purpose};
 use crate::founding::cluster::ClusterRecord;
 use crate::services::Services;
@@ -85,10 +87,14 @@ impl Deployment {
         Ok((zone, warnings))
     }
 
-    /// Makes this node a candidate for the running backup of each zone that has a destination.
-    pub(super) fn start_backups(self, store: &Arc<dyn ::store::Store>) -> anyhow::Result<Backups> {
+    /// Makes this node a candidate for the running backup and the drills of each zone that has a destination.
+    pub(super) fn start_backups(
+        self,
+        store: &Arc<dyn ::store::Store>,
+        tasks: &Tasks,
+    ) -> anyhow::Result<Backups> {
         let (deployment, mut all) = (Arc::new(self), Vec::new());
-        let Self { services, world, region, .. } = &*deployment;
+        let Self { config, services, world, region, .. } = &*deployment;
         for zone in world.zones_of(*region).filter(|zone| zone.standby != Some(*region)) {
             all.extend(services.backup_location(world, zone)?.map(|to| (zone, to)));
         }
@@ -100,6 +106,16 @@ impl Deployment {
                 zones: neighbours.map(|(zone, _)| zone.name.clone()).collect(),
                 to: to.clone(),
             };
+            let drills = Drills {
+                store: store.clone(),
+                zone: Zone::clone(zone),
+                from: to.clone(),
+                mesh: ["--config".into(), config.common.file.clone().into()],
+                node: Some((NODE_VARIABLE, config.common.who.node.clone())),
+                parent: services.data_dir(),
+                can_restore: world.retired.is_empty(),
+            };
+            tasks.spawn_until_stop("drills", drills.run());
             let election = Election::new(store.clone(), world.clone(), zone);
             (zone.name.clone(), Shipper::start(&zone.name, Arc::new(running), Some(election)))
         };

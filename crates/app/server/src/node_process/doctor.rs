@@ -8,6 +8,7 @@ use std::sync::Arc;
 use admin::console::RegionHealth;
 use anyhow::{Context as _, anyhow, ensure};
 use client::http::Plain;
+use compliance::backup_state::BackupState;
 use compliance::upkeep::Marks;
 use http::Method;
 use mesh::Prober;
@@ -63,6 +64,11 @@ pub(crate) async fn run(
             for zone in world.zones_of(region).filter(|_| mesh_id.is_some()) {
                 let open = open_cold_history(config, &context, &services, &egress, zone);
                 doctor::check_cold_history(&mut checks, world, zone, open);
+                let (subject, test) = (
+                    format!("zone {}", zone.name),
+                    check_backup(config, &context, &services, zone),
+                );
+                checks.add_many("bucket", subject, STORE_HINT, Box::pin(test));
             }
         }
         Role::Edge(config) => {
@@ -216,6 +222,29 @@ async fn open_cold_history(
     let unlocked = Box::pin(kms::unlock(locked, world, region, &kms)).await?;
     let bucket = objects::open_bucket(bucket, egress, zone.id).map_err(anyhow::Error::msg)?;
     Ok(Some(compliance::cold::through_storage(unlocked, zone.id, vec![bucket])))
+}
+
+/// Only a node with a destination or with the compliance service is expected to know of a backup.
+async fn check_backup(
+    config: &CoreConfig,
+    context: &NodeContext,
+    services: &Services,
+    zone: &Zone,
+) -> anyhow::Result<Vec<Check>> {
+    let has_destination = services.backup_location(&context.world, zone)?.is_some();
+    if !has_destination && (services.no_backups || services.compliance.is_none()) {
+        return Ok(Vec::new());
+    }
+    let options = store::options(config, &context.world, context.node.region)?;
+    let cluster = Box::pin(store::connect_once(&options, config)).await?;
+    // The `store` check reports an outdated schema.
+    let Ok(store) = Box::pin(cluster.store()).await else { return Ok(Vec::new()) };
+    let status = BackupState::read(&*store, zone).await?.report();
+    if has_destination || (status.configured && status.error.is_none()) {
+        return Ok(doctor::check_backup(zone, &status));
+    }
+    let hint = "add a [[backup]] entry to the services file, or `no_backups = true` to do without";
+    Ok(vec![Check::failed("bucket", format!("zone {} has no running backup", zone.name), hint)])
 }
 
 async fn check_store(config: &CoreConfig, context: &NodeContext) -> anyhow::Result<Vec<Check>> {

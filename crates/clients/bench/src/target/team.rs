@@ -130,7 +130,7 @@ impl TeamServer {
 
 async fn spawn(common: &Common, dir: &Path, url: &str) -> anyhow::Result<(Child, Value)> {
     let mut command = Child::command(common)?;
-    command.args(["up", "--json", "--supervised", "--behind-proxy", "--url", url]);
+    command.args(["up", "--json", "--supervised", "--no-backups", "--behind-proxy", "--url", url]);
     command.arg("--data").arg(dir).env(control_api::discovery::WITNESS_DIR, dir);
     let (process, ready) = Child::start(command).await.context("the server did not start")?;
     Ok((process, serde_json::from_str(&ready)?))

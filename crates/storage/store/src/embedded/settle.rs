@@ -237,17 +237,14 @@ impl Pages<'_> {
 
 impl fmt::Display for Settlement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (lost, era) = (self.missing.values().sum::<u64>(), self.era.0);
+        let lost = self.missing.values().sum::<u64>();
         write!(f, "{} messages are kept, and {lost} between them are lost", self.messages)?;
         for (conversation, count) in self.missing.iter().take(NAMED_MAX) {
             write!(f, "; {count} in {conversation}")?;
         }
         write!(
             f,
-            ". Changes that left no trace cannot be counted, so check recent erasures, holds and \
-             bans. The zone continues in era {era}: back it up now, or pass `--era {}` when you \
-             restore an earlier backup",
-            era + 1
+            ". Changes that left no trace cannot be counted, so check recent erasures, holds and bans"
         )
     }
 }
