@@ -199,6 +199,25 @@ async fn two_meshes_share_no_device_and_an_earlier_directory_stays_with_its_mesh
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_repeats_no_line_in_a_file_after_a_crash() {
+    let (mesh, dir) = (Mesh::for_load("one-region"), tempfile::tempdir().unwrap());
+    let (keys, log) = (&dir.path().join("keys"), dir.path().join("log"));
+    Chat { mesh: &mesh, user: "bob", keys, target: "@ann" }.run(&[], "").await;
+    Chat { mesh: &mesh, user: "ann", keys, target: "@bob" }.run(&[], "one\ntwo\n").await;
+    let [one, two] = [(1, "one"), (2, "two")]
+        .map(|(seq, body)| format!("{}\n", json!({"sender": "ann", "seq": seq, "body": body})));
+    // The line was written, but not the position after it.
+    std::fs::write(&log, &one).unwrap();
+    let args = ["chat", "--encrypted", "--follow", "--user", "bob", "@ann", "--keys"];
+    let mut command = Command::from(mesh.command(&args));
+    let stdout = std::fs::File::options().append(true).open(&log).unwrap();
+    command.arg(keys).stdin(Stdio::null()).stdout(stdout).kill_on_drop(true);
+    let _follower = command.spawn().unwrap();
+    let read = || async { std::fs::read_to_string(&log).ok().filter(|it| it.ends_with(&two)) };
+    assert_eq!(eventually("the second line", read).await, format!("{one}{two}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_was_stopped_during_a_restore_skips_no_message() {
     fn chat<'a>(mesh: &'a Mesh, keys: &'a Path, user: &'a str, target: &'a str) -> Chat<'a> {
         Chat { mesh, user, keys, target }

@@ -2,10 +2,11 @@
 //! of a piped stdin.
 //!
 //! The position after the last printed line is kept with the device's keys. It is written after the
-//! line, so a crash can repeat one message but never skips one.
+//! line, so a crash never skips a message. It can repeat one in a pipe, which cannot be read back.
 
 use std::convert::Infallible;
 use std::io::{ErrorKind, IsTerminal as _, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -45,6 +46,7 @@ pub(super) async fn run(
         id,
         cursor: key_dir.join(format!("followed-{id}")),
         last_note: None,
+        has_printed: false,
         notices: Notices::default(),
         fetched: Vec::new(),
     };
@@ -140,6 +142,17 @@ async fn await_approval(device: &Device) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns whether a path is a regular file that ends with this text.
+fn ends_with(path: &Path, text: &str) -> bool {
+    let size = path.metadata().ok().filter(std::fs::Metadata::is_file).map(|it| it.len());
+    let Some(start) = size.and_then(|size| size.checked_sub(text.len() as u64)) else {
+        return false;
+    };
+    let mut end = vec![0; text.len()];
+    let read = std::fs::File::open(path).and_then(|file| file.read_exact_at(&mut end, start));
+    read.is_ok() && end == text.as_bytes()
+}
+
 struct Output {
     notices: Notices,
     /// The rest of the page that [`Self::retry`] has fetched.
@@ -148,6 +161,7 @@ struct Output {
     cursor: PathBuf,
     /// A run of messages that cannot be decrypted for the same reason is reported once.
     last_note: Option<String>,
+    has_printed: bool,
 }
 
 impl Output {
@@ -262,7 +276,13 @@ impl Output {
     fn print(&mut self, line: &Value, body_kind: Option<&str>) -> std::io::Result<()> {
         let previous = std::mem::replace(&mut self.last_note, body_kind.map(explain));
         match &self.last_note {
-            None => std::io::stdout().lock().write_all(format!("{line}\n").as_bytes())?,
+            None => {
+                let line = format!("{line}\n");
+                let is_first = !std::mem::replace(&mut self.has_printed, true);
+                if !(is_first && ends_with(Path::new("/dev/stdout"), &line)) {
+                    std::io::stdout().lock().write_all(line.as_bytes())?;
+                }
+            }
             Some(note) if previous.as_ref() != Some(note) => {
                 out::note(format_args!("hearth: from message {}: {note}", line["seq"]));
             }
