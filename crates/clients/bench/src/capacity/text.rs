@@ -128,7 +128,7 @@ fn requirements(fit: &Fit, options: &Options, needs: &Requirements) -> String {
         row("traffic to other regions", needs.ocean_gbit_per_s * 1e9, bit_rate),
     ]);
     if needs.needs_database_snapshots {
-        text += "\nThe zone is too large for `hearth backup` to copy in a week: use --snapshot-command.";
+        text += "\nThe zone is too large for `hearth backup` to copy in a week: use several zones.";
     }
     text
 }
