@@ -276,3 +276,62 @@ async fn a_refused_backup_leaves_no_folder_at_the_destination() {
     assert_fails(stranger.command(&create("global")), "another mesh").await;
     assert!(!dir.path().join("global").exists());
 }
+
+/// Waits for the core that takes the running backup over after these offsets in the logs.
+async fn next_shipper<'a>(cores: &[&'a deployment::Node], marks: &[u64]) -> &'a deployment::Node {
+    let has_won = |(core, mark): &(&&deployment::Node, &u64)| {
+        core.logged_since(**mark).iter().any(|it| it.to_string().contains("now ships the backup"))
+    };
+    let find = || cores.iter().zip(marks).find(has_won).map(|(core, _)| *core);
+    eventually("a node that ships", || std::future::ready(find())).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: backup"]
+async fn the_nodes_of_a_deployment_ship_everything_although_the_shipper_is_lost() {
+    let names = ["old", "new"].map(|it| REGIONS.map(|region| format!("{it}-{region}"))).concat();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let Some(s3) = Server::s3(&names).await else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let to = folder.path().to_str().unwrap();
+    let shipping = format!("{}[[backup]]\nzone = 'global'\nto = '{to}'\n", services(&s3, "old"));
+    let deployment = Deployment::with_world(&with_encryption(&deployment::world()), &shipping);
+    deployment.until_healthy().await;
+    let cores: Vec<_> = deployment.nodes_with(NodeRole::Core).collect();
+    let token = deployment.token("demo", "ann", &[]);
+    let user = User::with_token(deployment.edges_from(2).remove(0), token);
+    let mut content = Content::new(user, &["multi-region", "region"], noise(8)).await;
+    eventually("the first full backup", || async {
+        (http::counter(&cores[0].admin(), METRIC).await > 0).then_some(())
+    })
+    .await;
+
+    let lost = next_shipper(&cores, &vec![0; cores.len()]).await;
+    let marks: Vec<_> = cores.iter().map(|core| core.log_mark()).collect();
+    lost.kill();
+    let shipper = next_shipper(&cores, &marks).await;
+    deployment.repair().await;
+    let file = noise(6 << 20);
+    content.file = (content.user.upload(&file).await, file);
+    for _ in 0..50 {
+        content.send().await;
+    }
+    shipper.stop();
+    deployment.nodes.iter().filter(|node| node.is_alive()).for_each(|node| node.kill());
+
+    for core in &cores {
+        let config = fs::read_to_string(core.config()).unwrap();
+        fs::write(core.config(), config.replace("prefix = \"", "prefix = \"r")).unwrap();
+    }
+    let shipping = shipping.replace(&services(&s3, "old"), &services(&s3, "new"));
+    fs::write(deployment.dir().join("services.toml"), shipping).unwrap();
+    let mut restore = deployment.command(1);
+    restore.args(["backup", "restore", "--from", to, "--config"]).arg(cores[0].config());
+    assert_eq!(succeeds(restore).await[0]["incremental"], false);
+    deployment.repair().await;
+    Box::pin(content.assert_restored(51)).await;
+    eventually("the takeover of the destination", || async {
+        folder.path().join("global/owners/2").exists().then_some(())
+    })
+    .await;
+}

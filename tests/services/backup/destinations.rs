@@ -164,22 +164,13 @@ async fn a_copy_that_is_behind_the_newest_backup_is_refused_unless_it_replaces_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_copy_writes_nothing_to_the_destination_until_it_replaces_the_original() {
+async fn a_file_copy_takes_the_destination_over_from_its_stopped_original() {
     let (mut original, backups) = (Mesh::in_world(&small_world()), Destination::new());
     notes(backups.command(&original, "create"));
     original.stop();
     let copy = Mesh::up_on(snapshot(&original));
-    assert_fails(backups.command(&copy, "create"), "belongs to the copy of this mesh").await;
-    for ledger in original.regions().iter().map(|region| format!("{region}/ledger")) {
-        let mut refresh = Command::new("cp");
-        refresh.arg("-rT").args([original.dir().join(&ledger), copy.dir().join(&ledger)]);
-        notes(refresh);
-    }
-    assert!(!backups.mirrors_erasure(&copy, "ann").await);
-
-    fs::remove_dir_all(original.dir()).unwrap();
-    notes(backups.command(&copy, "create"));
     assert!(backups.mirrors_erasure(&copy, "bob").await);
+    assert_fails(backups.command(&original, "create"), "superseded").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
