@@ -107,6 +107,9 @@ impl Attempt<'_> {
             Err(CheckError::Rejected(reason)) => (State::Rejected(reason), reason.code()),
             Err(CheckError::Failed(refusal)) => return Err(refusal),
         };
+        if let State::Rejected(_) = verdict {
+            quota::prepare_release(file, self.record).await?;
+        }
         let decide = |record: &mut Record| {
             if record.state != State::Scanning {
                 return Err(Refusal::new(

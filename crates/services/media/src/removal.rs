@@ -112,15 +112,13 @@ async fn delete_record(file: &File, expected: &Record) -> Result<bool, Refusal> 
         true => Ok(None),
         false => Err(Refusal::new(ErrorCode::Conflict, "the record has changed")),
     };
+    quota::prepare_release(file, expected).await?;
     match file.table().update(&file.id.to_string(), delete).await {
         Err(refusal) if refusal.code == ErrorCode::Conflict => return Ok(false),
         deleted => deleted?,
     };
     metrics::counter!("hearth_media_removed_total").increment(1);
-    // The quota of a rejected file has already been released.
-    if !matches!(expected.state, State::Rejected(_)) {
-        quota::release(file, expected).await?;
-    }
+    quota::release(file, expected).await?;
     for entry in Entry::of_record(file, expected) {
         entry.delete().await?;
     }

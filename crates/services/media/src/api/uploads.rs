@@ -54,11 +54,9 @@ async fn register(file: &File, record: &Record) -> Result<(), Refusal> {
     storage.check_space(record.declared.bytes.saturating_mul(2)).await?;
     storage.mark(&file.keys.due_marker).await?;
     quota::reserve(file, record).await?;
-    let stored = Box::pin(store(file, record)).await;
-    if stored.is_err() {
-        quota::release(file, record).await?;
-    }
-    stored
+    Box::pin(store(file, record)).await?;
+    quota::confirm(file, record);
+    Ok(())
 }
 
 async fn store(file: &File, record: &Record) -> Result<(), Refusal> {
