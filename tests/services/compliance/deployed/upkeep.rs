@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Duration;
 
+use data_encoding::BASE64URL_NOPAD;
 use hearth_stories::deployment::Deployment;
 use hearth_stories::erasure::{self, ADMIN, DEVICE, TEXT, USER, group, send};
 use hearth_stories::{eventually_within, http, markers};
@@ -132,6 +133,10 @@ async fn a_manual_confirmation_attests_only_the_purge_that_it_names() {
     assert!(!deployment.admin_command(core, &confirm[..5]).await.1, "it is unclear which is meant");
     assert!(deployment.admin_command(core, &confirm).await.1);
     assert!(!deployment.admin_command(core, &confirm).await.1, "nothing is left to confirm");
-    assert_eq!(erasure::show(&admin, &runs[0].0).await["state"], "purged");
+    let purged = erasure::show(&admin, &runs[0].0).await;
+    assert_eq!(purged["state"], "purged");
+    let jws = purged["attestations"][0]["jws"].as_str().unwrap();
+    let claims = BASE64URL_NOPAD.decode(jws.split('.').nth(1).unwrap().as_bytes()).unwrap();
+    assert!(String::from_utf8(claims).unwrap().contains("\"database_tombstones\""));
     assert_eq!(erasure::show(&admin, &runs[1].0).await["state"], "hidden");
 }

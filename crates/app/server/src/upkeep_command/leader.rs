@@ -21,7 +21,7 @@ use super::site::{Site, now};
 
 /// Tombstones are kept for at least ten days, which leaves time for two failures and an alert.
 const REPAIR_INTERVAL_S: u64 = 3 * 24 * 3600;
-/// How often a purge renews its claim on the tables, which sets their limit for tombstones back.
+/// Interval between the renewals of a claim. Each resets the time before which tombstones expire.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of polls between a purge's last tombstone and its repair. That is longer than a claim,
 /// so a tombstone that the repair has missed is never dropped.

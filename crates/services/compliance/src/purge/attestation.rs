@@ -20,6 +20,17 @@ const NOT_CHECKED: &[&str] = &[
     "copies_of_backups",
     "receivers",
 ];
+/// Cassandra drops no tombstone of a partition that is also in a memtable with lower timestamps, and
+/// nothing shows which it has kept. Their keys can contain user IDs.
+const NOT_CHECKED_ON_CQL: &str = "database_tombstones";
+
+/// The body of `purge.attest`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Request {
+    pub(super) ids: Vec<String>,
+    /// Whether the store was purged by a compaction.
+    pub(super) is_compacted: bool,
+}
 
 /// Erasures of one tenant that were hidden before a purge began.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -55,15 +66,17 @@ pub(super) async fn sign(
     shared: &Shared,
     zone: &Zone,
     tenant: &TenantId,
-    batch: Batch,
+    Request { ids, is_compacted }: Request,
 ) -> Result<(), Refusal> {
     let (world, region) = (&shared.context.world, shared.context.node.region);
     let key = signing::key(shared, tenant).await?;
     let regions: Vec<_> = zone.regions.iter().map(|&id| world.region_name(id)).collect();
+    let mut not_checked = NOT_CHECKED.to_vec();
+    not_checked.extend(is_compacted.then_some(NOT_CHECKED_ON_CQL));
     // A clock that is behind would promise the end of the backups too early.
     let latest_ms = crate::clock::Clock::of_tenant(shared, tenant).await?.latest_ms();
     for hidden in erasure::hidden(shared, tenant).await? {
-        if hidden.attested.contains(&region) || !batch.ids.contains(&hidden.id.to_string()) {
+        if hidden.attested.contains(&region) || !ids.contains(&hidden.id.to_string()) {
             continue;
         }
         let purged_ms = conversation::dates::after(hidden.hidden_ms, unix_ms().max(latest_ms));
@@ -75,7 +88,7 @@ pub(super) async fn sign(
             "purged_ms": purged_ms,
             "backups_until_ms": purged_ms + zone.backups_kept.as_millis() as u64,
             "kept": hidden.kept,
-            "not_checked": NOT_CHECKED,
+            "not_checked": not_checked,
         });
         match hidden.id.subject() {
             Some(subject) => claims["subject"] = json!(subject),

@@ -148,7 +148,7 @@ impl<'a> Run<'a> {
     /// Attests a compacted run, and deletes the saved runs up to `last`.
     async fn complete(&mut self, id: u64, batches: &Batches, last: u64) {
         let (shared, zone) = (self.shared, self.zone.id);
-        self.attest(batches).await;
+        self.attest(batches, true).await;
         if self.problems.is_empty() {
             self.step("attesting", || uncompacted::clear(shared, zone, id, last)).await;
         }
@@ -218,7 +218,7 @@ impl<'a> Run<'a> {
             Err(error) => self.fail("purging the store", error),
         }
         self.in_all_regions("purge.indexes", self.retries()).await;
-        self.attest(&hidden).await;
+        self.attest(&hidden, false).await;
         if self.clean.len() == self.zone.regions.len() {
             self.record(self.started_ms).await;
         }
@@ -336,11 +336,12 @@ impl<'a> Run<'a> {
         (settled, has_all)
     }
 
-    async fn attest(&mut self, batches: &Batches) {
+    async fn attest(&mut self, batches: &Batches, is_compacted: bool) {
         for (tenant, batch) in batches {
             if !batch.ids.is_empty() {
                 let (regions, retries) = (self.clean.iter().copied().collect(), self.retries());
-                self.call(tenant, regions, ("purge.attest", &json!(batch)), retries).await;
+                let request = json!(attestation::Request { ids: batch.ids.clone(), is_compacted });
+                self.call(tenant, regions, ("purge.attest", &request), retries).await;
             }
         }
     }
