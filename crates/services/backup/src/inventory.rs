@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use compliance::inventory::Item as Kept;
+use compliance::inventory::{Item as Kept, checksums_key};
 use conversation::log::LogFrame;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -276,9 +276,17 @@ impl<'a> Inventory<'a> {
         objects
     }
 
-    /// Returns the keys of the [objects](Self::objects).
+    /// Returns the keys of the [objects](Self::objects), and of the checksums of takeouts.
     pub(crate) fn keys(&self) -> HashSet<String> {
-        self.objects().iter().map(|object| object.key.to_owned()).collect()
+        let mut keys: HashSet<_> = self.objects().iter().map(|it| it.key.to_owned()).collect();
+        for item in self.items.values() {
+            if let Item::Compliance(Kept::Takeout { key, .. }) = item
+                && keys.contains(key)
+            {
+                keys.insert(checksums_key(key));
+            }
+        }
+        keys
     }
 
     /// Returns the headers of the attachments and thumbnails, by their keys.
@@ -304,9 +312,10 @@ impl Item {
         match self {
             Self::File(file) => file.objects.iter().map(|object| object.key.clone()).collect(),
             Self::ColdHistory { key, .. }
-            | Self::Compliance(
-                Kept::HeldObject { key, .. } | Kept::Takeout { key, .. } | Kept::AuditPage { key },
-            ) => vec![key.clone()],
+            | Self::Compliance(Kept::HeldObject { key, .. } | Kept::AuditPage { key }) => {
+                vec![key.clone()]
+            }
+            Self::Compliance(Kept::Takeout { key, .. }) => vec![key.clone(), checksums_key(key)],
             Self::Compliance(Kept::Hold { .. } | Kept::Lost { .. }) => Vec::new(),
         }
     }

@@ -6,6 +6,7 @@ use service::legal_holds::{self, HOLD_PREFIX};
 use wire::change::Stored;
 
 use crate::holds::{catalogue, vault};
+pub use crate::takeout::checksums_key;
 use crate::{audit, holds, takeout};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

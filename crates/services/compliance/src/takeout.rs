@@ -262,7 +262,9 @@ fn prefix(tenant: &TenantId, id: &str) -> String {
     format!("{}/{id}", archive::prefix(archive::TAKEOUTS, tenant))
 }
 
-fn checksums_key(archive_key: &str) -> String {
+/// Returns the key of the object without which a takeout's archive cannot be downloaded.
+#[must_use]
+pub fn checksums_key(archive_key: &str) -> String {
     format!("{archive_key}.checksums")
 }
 
