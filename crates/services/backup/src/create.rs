@@ -15,6 +15,7 @@ use wire::{Position, ShardId};
 use crate::cut::{self, LogChanged, ShardCut};
 use crate::files::Copier;
 use crate::inventory::Inventory;
+use crate::log::End;
 use crate::logs::{self, Reached, Start};
 use crate::manifest::{self, Backup, CHAIN_LENGTH_MAX, Manifest, Settings, State, Summary};
 use crate::options::CreateOptions;
@@ -52,6 +53,7 @@ pub async fn create(
     settings: &Settings,
 ) -> anyhow::Result<Summary> {
     let identity = Box::pin(take_destination(zone, repository, options)).await?;
+    Box::pin(fork::on_backup(zone, repository)).await?;
     Box::pin(decisions::on_backup(zone, repository)).await?;
     let mut parent = Box::pin(find_parent(zone, repository, options)).await?;
     let left_behind = match parent {
@@ -159,7 +161,7 @@ pub(crate) async fn take_destination(
         owner::start_successor(zone, identity.lineage, identity.era).await?;
         identity = Box::pin(owner::claim(zone, repository, options)).await?;
     }
-    Box::pin(fork::on_backup(zone, repository, identity, options.copy)).await?;
+    Box::pin(fork::on_claim(zone, repository, identity, options.copy)).await?;
     Ok(identity)
 }
 
@@ -309,13 +311,16 @@ impl Attempt<'_> {
         let previous = Box::pin(Backup::read_chain(repository, None)).await.ok();
         let previous = previous.map(|it| it.manifest().log_start()).filter(|it| it.0 == stream);
         let covered = previous.map_or(1, |(_, first)| first);
-        let next_shipment = covered.max(stream.last_number(repository).await? + 1);
+        let End { number, shipment } = Box::pin(stream.end(repository)).await?;
+        let shipped = shipment.map(|last| last.ends).unwrap_or_default();
         let (created_ms, cuts) =
             Box::pin(self.cut_with_files(&unlocked, files, &starts, &mut manifest)).await?;
-        // A follower may be behind them.
-        let has_follower = cuts.iter().any(|cut| cut.unreachable.is_some());
-        manifest.next_shipment =
-            if has_follower && previous.is_some() { covered } else { next_shipment };
+        // The follower of a lost region may be behind them.
+        let is_behind = |cut: &ShardCut| {
+            shipped.get(&cut.shard).is_some_and(|end| cut.lease.starts.bound(*end) > cut.end.slot)
+        };
+        let needs_earlier = previous.is_some() && cuts.iter().any(is_behind);
+        manifest.next_shipment = if needs_earlier { covered } else { covered.max(number + 1) };
         ensure!(zone.cold_revision().await? == manifest.cold_revision, ColdHistoryChanged);
         manifest.created_ms = created_ms;
         if options.is_snapshot {

@@ -51,8 +51,8 @@ pub(crate) struct Fork {
     original: Option<Repository>,
 }
 
-/// Records the zone's era and its erasures in a repository that it owns.
-pub(crate) async fn on_backup(
+/// Records the zone's era in a repository that it owns, and that repository in the ledgers.
+pub(crate) async fn on_claim(
     zone: &ZoneAccess,
     repository: &Repository,
     identity: Identity,
@@ -64,6 +64,11 @@ pub(crate) async fn on_backup(
     if era > Era(0) {
         repository.put_new(&era_key(era), UNKNOWN_TIME.into()).await?;
     }
+    Ok(())
+}
+
+/// Adds the zone's erasures to a repository that it owns.
+pub(crate) async fn on_backup(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<()> {
     for (key, entry) in unmirrored(zone, repository).await? {
         repository.put(&key, entry).await?;
     }

@@ -51,6 +51,8 @@ pub(crate) struct Expected<'a> {
 pub(crate) struct Named {
     pub(crate) service: &'static str,
     pub(crate) keys: Vec<String>,
+    /// See [`Expected::is_optional`].
+    pub(crate) is_optional: bool,
 }
 
 pub(crate) struct Inventory<'a> {
@@ -338,5 +340,7 @@ fn item_of(entry: &Stored, zone: &Zone) -> serde_json::Result<Option<Item>> {
 pub(crate) fn named_by(entry: &Stored, zone: &Zone) -> Option<Named> {
     let item = item_of(entry, zone).ok()??;
     let service = if matches!(item, Item::File(_)) { "media" } else { "compliance" };
-    Some(Named { service, keys: item.keys() })
+    let is_optional =
+        matches!(item, Item::Compliance(Kept::Takeout { .. } | Kept::AuditPage { .. }));
+    Some(Named { service, keys: item.keys(), is_optional })
 }

@@ -247,7 +247,10 @@ impl LaterLog<'_> {
     fn enter_era(&mut self, shard: ShardId, lease: &Lease) {
         let end = self.ends.entry(shard).or_default();
         let next = lease.starts.iter().find(|(epoch, _)| Era::of(*epoch) > Era::of(end.epoch));
-        if let Some((epoch, slot)) = next.filter(|(_, slot)| *slot <= end.slot) {
+        let Some((epoch, slot)) = next else { return };
+        // It may continue an earlier era than the last one, which has been read to its end.
+        let continued = Era::of(log::position_at(&lease.starts, slot).epoch);
+        if slot <= end.slot || continued < Era::of(end.epoch) {
             *end = Position { epoch, slot };
         }
     }

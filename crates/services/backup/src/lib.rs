@@ -64,13 +64,13 @@ pub use decisions::{Later, Skip, merge_ledgers};
 pub use fork::read_mirror;
 pub use manifest::{Backup, Manifest, Settings, Summary, list};
 pub use options::{CreateOptions, RestoreOptions};
-pub use owner::{NotOwner, check_destination, is_owner};
+pub use owner::{NotOwner, check_destination};
 pub use prune::{Pruned, clock_without_store, has_expired, prune};
 pub use repository::{Location, NewFolders, Repository, concise};
 pub use restore::{Repeated, needs_restore, restore};
 pub use segment::Check;
 pub use shipper::election::Election;
-pub use shipper::{Opened, SHIP_INTERVAL, Shipper, Source, Status};
+pub use shipper::{Opened, Shipper, Source, Status};
 pub use zone::{Place, ZoneAccess};
 
 #[cfg(test)]

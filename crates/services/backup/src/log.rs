@@ -52,6 +52,8 @@ pub(crate) struct Shipment {
     pub(crate) created_ms: u64,
     /// The last shipment before which frames or shipments were lost, or 0.
     pub(crate) broken_at: u64,
+    /// The last shipment with `missing` files, or 0.
+    pub(crate) lacking_at: u64,
     /// Whether a local mesh wrote it after its nodes had stopped.
     pub(crate) was_stopped: bool,
     /// The position after the last shipped frame of every shard.
@@ -62,7 +64,9 @@ pub(crate) struct Shipment {
     pub(crate) files: Vec<Segment>,
     /// The places from which those files came.
     pub(crate) places: Vec<String>,
-    /// Describes the data that the log lacks at this point.
+    /// Describes the files that its frames name, but that could not be copied.
+    pub(crate) missing: Vec<String>,
+    /// Describes the changes that the log may lack at this point.
     pub(crate) warnings: Vec<String>,
     /// Present in the first shipment of a run, and after a change.
     pub(crate) setup: Option<Setup>,

@@ -30,10 +30,7 @@ pub enum NotOwner {
 }
 
 /// Returns whether the newest claim of a repository is that of the zone.
-///
-/// # Errors
-/// Fails if the store or the repository cannot be read.
-pub async fn is_owner(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<bool> {
+pub(crate) async fn is_owner(zone: &ZoneAccess, repository: &Repository) -> anyhow::Result<bool> {
     let identity = retry(|| Identity::read(&*zone.raw, &zone.zone)).await?;
     Ok(repository.claim().await?.is_some_and(|claim| Some(claim.owner) == identity))
 }

@@ -31,14 +31,14 @@ use self::upkeep::Upkeep;
 use crate::manifest::Settings;
 use crate::options::CreateOptions;
 use crate::owner::NotOwner;
-use crate::repository::{Repository, concise};
+use crate::repository::{Repository, concise, is_outage};
 use crate::zone::ZoneAccess;
 use crate::{create, status};
 
 /// The time between two shipments while the zone changes.
-pub const SHIP_INTERVAL: Duration = Duration::from_secs(2);
+const SHIP_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(4));
-/// Only an operator can end a refusal, and each attempt reads all manifests.
+/// Only an operator can end a refusal or another lasting error, and each attempt reads all manifests.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 /// After failing for this long, a node lets another one try.
 const FAILING_MAX: Duration = Duration::from_secs(20);
@@ -65,13 +65,11 @@ pub struct Opened {
     pub options: CreateOptions,
 }
 
-/// The state of the running backup. Times are in Unix milliseconds.
+/// The state of the running backup.
 #[derive(Clone, Debug, Default)]
 pub struct Status {
-    /// Everything that was acknowledged before this time can be restored.
+    /// Everything that was acknowledged before this time, in Unix milliseconds, can be restored.
     pub complete_ms: Option<u64>,
-    pub attempt_ms: Option<u64>,
-    pub next_attempt_ms: Option<u64>,
     pub error: Option<String>,
     /// See [`Summary::prune_error`](crate::Summary::prune_error).
     pub prune_error: Option<String>,
@@ -213,7 +211,8 @@ impl Driver {
                     if round.has_more { started } else { started + SHIP_INTERVAL }
                 }
                 Err(error) => {
-                    let is_refused = error.is::<NotOwner>();
+                    let is_lasting = succeeded.elapsed() > 2 * REFUSED_PAUSE && !is_outage(&error);
+                    let is_refused = is_lasting || error.is::<NotOwner>();
                     let error = concise(error);
                     self.report(Some(error.to_string()), Vec::new());
                     metrics::counter!("hearth_backup_failures_total", "zone" => self.zone.clone())
@@ -224,8 +223,6 @@ impl Driver {
                     Instant::now() + if is_refused { REFUSED_PAUSE } else { backoff.next_pause() }
                 }
             };
-            let pause_ms = next.saturating_duration_since(Instant::now()).as_millis() as u64;
-            self.status.send_modify(|status| status.next_attempt_ms = Some(unix_ms() + pause_ms));
             tokio::select! {
                 () = sleep_until(next) => {}
                 () = until_stopping(&mut self.stopping) => {}
@@ -236,7 +233,6 @@ impl Driver {
     }
 
     async fn step(&mut self) -> anyhow::Result<Round> {
-        self.status.send_modify(|status| status.attempt_ms = Some(unix_ms()));
         let round = self.ship(false).await?;
         let session = self.session.as_ref().expect("a shipment leaves a session");
         Box::pin(self.upkeep.start_if_due(session)).await;

@@ -88,9 +88,18 @@ pub(crate) async fn record_shipped(
     zone: &ZoneAccess,
     complete_ms: Option<u64>,
 ) -> Result<(), StoreError> {
-    hold_logs(&*zone.raw, &zone.zone, (unix_time() + shipping::HOLD).as_secs()).await?;
+    hold_logs(&*zone.raw, &zone.zone).await?;
     let Some(complete_ms) = complete_ms else { return Ok(()) };
     record_success(zone, complete_ms / 1_000).await
+}
+
+/// Makes trimming and purges wait for the running backup. A starting mesh needs this before its
+/// nodes run, because the last deadline may have passed while it was off.
+///
+/// # Errors
+/// Fails if the store is unavailable.
+pub async fn hold_logs(store: &dyn Store, zone: &Zone) -> Result<(), StoreError> {
+    set_deadlines(store, zone, (unix_time() + shipping::HOLD).as_secs()).await
 }
 
 /// Tells trimming and purges not to wait for a backup that has been turned off.
@@ -98,10 +107,10 @@ pub(crate) async fn record_shipped(
 /// # Errors
 /// Fails if the store is unavailable.
 pub async fn release_logs(store: &dyn Store, zone: &Zone) -> Result<(), StoreError> {
-    hold_logs(store, zone, 0).await
+    set_deadlines(store, zone, 0).await
 }
 
-async fn hold_logs(store: &dyn Store, zone: &Zone, until_s: u64) -> Result<(), StoreError> {
+async fn set_deadlines(store: &dyn Store, zone: &Zone, until_s: u64) -> Result<(), StoreError> {
     for home in zone.regions.iter().chain(&zone.retired) {
         shipping::set_deadline(store, zone.id, *home, until_s).await?;
     }

@@ -125,6 +125,8 @@ impl Destination {
     pub(super) async fn attach(&self, resources: &Resources) -> anyhow::Result<()> {
         for zone in &resources.world.zones {
             self.check(Box::pin(check_destination(&self.to, resources, zone))).await?;
+            // The shipper repeats this once it has caught up.
+            _ = backup::status::hold_logs(&*resources.store.store(zone.regions[0]), zone).await;
         }
         self.choice.save(&resources.data_dir)
     }

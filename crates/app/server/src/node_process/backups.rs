@@ -116,6 +116,11 @@ impl Deployment {
                 can_restore: world.retired.is_empty(),
             };
             tasks.spawn_until_stop("drills", drills.run());
+            let (marks, held) = (store.clone(), Zone::clone(zone));
+            tasks.spawn_until_stop("hold logs", async move {
+                // The shipper repeats this once it has caught up.
+                _ = backup::status::hold_logs(&*marks, &held).await;
+            });
             let election = Election::new(store.clone(), world.clone(), zone);
             (zone.name.clone(), Shipper::start(&zone.name, Arc::new(running), Some(election)))
         };

@@ -12,6 +12,9 @@ use crate::log::{self, Page, Reader, Shipment};
 use crate::repository::is_outage;
 use crate::segment::{Check, Segment};
 
+/// The shipments that follow a backup may have been cut this much earlier than it.
+const OVERLAP_MS: u64 = 60_000;
+
 /// The part of the shipped log that a restore adds to a backup.
 pub(crate) struct Tail {
     /// The last of these shipments may be included only in part.
@@ -117,7 +120,7 @@ impl Backup {
         }
         let (stream, first) = self.manifest().log_start();
         let mut reader = Reader::open(&self.repository, stream, first..u64::MAX).await?;
-        let mut closest = (0, first - 1);
+        let mut closest = (self.manifest().created_ms.saturating_sub(OVERLAP_MS), first - 1);
         while let Some(entry) = reader.next().await? {
             let shipment = entry.ok().filter(|it| it.created_ms <= until_ms);
             closest = shipment.map_or(closest, |it| closest.max((it.created_ms, it.number)));
@@ -159,6 +162,7 @@ impl Backup {
             manifest.created_ms = if is_whole { shipment.created_ms } else { until_ms };
             (manifest.snapshot_ms, manifest.was_stopped) = (None, is_whole && shipment.was_stopped);
             warnings = shipment.warnings;
+            manifest.missing.extend(shipment.missing);
             if let Some(setup) = shipment.setup {
                 let founding = serde_json::from_str(&setup.founding);
                 manifest.founding = founding.context("a shipped founding record is malformed")?;

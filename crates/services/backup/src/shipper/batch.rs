@@ -225,15 +225,21 @@ impl Logs {
         for log in &mut self.logs {
             log.has_more = log.is_reachable(&self.unreachable);
         }
-        let (keys, mut bytes) = (self.keys.as_deref(), 0);
+        let (keys, mut bytes, mut horizon_ms) = (self.keys.as_deref(), 0, None::<u64>);
         while self.logs.iter().any(|log| log.has_more) && (pass > 1 || bytes < BATCH_BYTES) {
-            let unfinished = self.logs.iter_mut().filter(|log| log.has_more);
-            let reads: Vec<_> =
-                unfinished.map(|log| Box::pin(log.read(zone, keys, pass))).collect();
-            let mut reads = stream::iter(reads).buffer_unordered(CONCURRENT_SHARDS_MAX);
-            while let Some(read) = reads.try_next().await? {
-                bytes += read;
-            }
+            let is_needed = |log: &&mut Log| {
+                log.has_more && horizon_ms.is_none_or(|ms| log.reached_ms().0 <= ms)
+            };
+            let needed = self.logs.iter_mut().filter(is_needed);
+            let reads: Vec<_> = needed.map(|log| Box::pin(log.read(zone, keys, pass))).collect();
+            let reads = stream::iter(reads).buffer_unordered(CONCURRENT_SHARDS_MAX);
+            let sizes: Vec<usize> = reads.try_collect().await?;
+            // The first pages of many shards must not use up the batch.
+            let largest = sizes.iter().copied().max().unwrap_or(0);
+            bytes += if horizon_ms.is_none() { largest } else { sizes.iter().sum() };
+            // A backlog is cut where its densest log ends, so the others are read only as far.
+            let unfinished = self.logs.iter().filter(|log| log.has_more);
+            horizon_ms = unfinished.map(|log| log.reached_ms().1).min();
         }
         Ok(())
     }
@@ -270,6 +276,14 @@ impl Log {
 
     fn next_slot(&self) -> Slot {
         Slot(self.end.slot.0 + self.frames.len() as u64)
+    }
+
+    /// Returns the time of the last frame that was read, and an estimate of it after another page.
+    fn reached_ms(&self) -> (u64, u64) {
+        let page = &self.frames[self.frames.len().saturating_sub(ROWS_PER_READ)..];
+        let [first, last] =
+            [page.first(), page.last()].map(|it| it.map_or(0, |it| it.decoded.ts_ms));
+        (last, last.saturating_add(last.saturating_sub(first)))
     }
 
     fn is_behind(&self) -> bool {

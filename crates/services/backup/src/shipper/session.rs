@@ -9,6 +9,7 @@ use compliance::backup_owner::Identity;
 use conversation::shard::Lease;
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
+use topology::world::Zone;
 use wire::{Position, ShardId};
 
 use super::Opened;
@@ -35,12 +36,15 @@ pub(crate) struct Session {
     pub(super) next: u64,
     /// See [`Shipment::broken_at`].
     pub(super) broken_at: u64,
+    /// See [`Shipment::lacking_at`].
+    pub(super) lacking_at: u64,
     /// Whether the destination had a backup of this incarnation when the session began.
     pub(super) had_backup: bool,
     writer: u64,
     is_alone: bool,
     logs: Logs,
-    uploads: Uploads,
+    /// The keys of files that the log has, or a backup before it.
+    shipped: HashSet<String>,
     setup: Setup,
     /// When the destination was last checked, or `None` before the first shipment.
     checked: Option<Instant>,
@@ -73,6 +77,7 @@ impl Session {
             None if number == 0 => 0,
             Some(_) | None => next,
         };
+        let lacking_at = shipment.as_ref().map_or(0, |last| last.lacking_at);
         let logs = if let Some(last) = shipment.filter(|_| next == number + 1) {
             let start = |shard: ShardId, _: &Lease, _: Position| {
                 last.ends.get(&shard).copied().unwrap_or_default()
@@ -89,10 +94,7 @@ impl Session {
         };
         let shipped = match &newest {
             // A damaged backup is replaced, and must not stop the log.
-            Some(backup) => {
-                let inventory = Box::pin(Inventory::of(backup, &zone.zone)).await;
-                inventory.map(|it| it.keys()).unwrap_or_default()
-            }
+            Some(backup) => files_before(backup, &logs, &zone.zone).await.unwrap_or_default(),
             None => HashSet::new(),
         };
         let founding = serde_json::to_string(&zone.founding)?;
@@ -101,11 +103,12 @@ impl Session {
             stream,
             next,
             broken_at,
+            lacking_at,
             had_backup: newest.is_some(),
             writer,
             is_alone,
             logs,
-            uploads: Uploads::new(shipped),
+            shipped,
             setup: Setup { founding, settings, key_record: None },
             checked: None,
             opened,
@@ -119,8 +122,7 @@ impl Session {
     /// Describes the data that the log lacks now.
     pub(super) fn warnings(&self) -> Vec<String> {
         let (world, regions) = (&self.opened.zone.world, self.logs.skipped_regions());
-        let regions = regions.into_iter().map(|region| unreplicated_warning(world, region));
-        regions.chain(self.uploads.warnings()).collect()
+        regions.into_iter().map(|region| unreplicated_warning(world, region)).collect()
     }
 
     /// Ships the new frames as one object. If there are none, the destination gets no request,
@@ -141,7 +143,8 @@ impl Session {
         let Opened { zone, repository, .. } = &self.opened;
         let batch = Box::pin(self.logs.take(zone)).await?;
         let out = Writer::at(repository, self.stream.files_prefix(self.next));
-        let (files, places) = Box::pin(self.uploads.copy(zone, &batch.frames, out)).await?;
+        let Uploads { files, places, missing } =
+            Box::pin(Uploads::copy(zone, &batch.frames, &mut self.shipped, out)).await?;
         // The record is read last, so it has every key version that the frames and files use.
         let key_record = zone.key_record().await?;
         let has_new_setup = is_first || key_record != self.setup.key_record;
@@ -149,17 +152,22 @@ impl Session {
         if batch.has_gap {
             self.broken_at = self.next;
         }
+        if !missing.is_empty() {
+            self.lacking_at = self.next;
+        }
         let shipment = Shipment {
             number: self.next,
             writer: self.writer,
             created_ms: batch.created_ms,
             broken_at: self.broken_at,
+            lacking_at: self.lacking_at,
             was_stopped: is_last && self.is_alone && !batch.has_more,
             ends: self.logs.ends(),
             pages: batch.pages,
             cursors: batch.cursors,
             files,
-            places,
+            places: places.into_iter().collect(),
+            missing,
             warnings: self.warnings(),
             setup: has_new_setup.then(|| self.setup.clone()),
         };
@@ -187,4 +195,20 @@ impl Session {
         self.checked = Some(Instant::now());
         Ok(())
     }
+}
+
+/// Returns the files of a backup, unless it is ahead of the log. A restore from an earlier backup
+/// would then lack them.
+async fn files_before(
+    backup: &Backup,
+    logs: &Logs,
+    zone: &Zone,
+) -> anyhow::Result<HashSet<String>> {
+    let shipped = logs.ends();
+    for (shard, end) in backup.ends().await? {
+        if shipped.get(&shard).is_none_or(|at| at.slot < end.slot) {
+            return Ok(HashSet::new());
+        }
+    }
+    Ok(Box::pin(Inventory::of(backup, zone)).await?.keys())
 }

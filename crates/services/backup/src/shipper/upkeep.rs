@@ -36,6 +36,8 @@ struct Base {
     manifest: Manifest,
     /// A later trim shows that a purge may have removed data which the backup still has.
     firsts: Vec<(ShardId, Slot)>,
+    /// The time that the full backup took.
+    duration: Duration,
 }
 
 /// The backups that a job has left at the destination.
@@ -54,6 +56,7 @@ pub(crate) struct Outlook {
 pub(crate) struct Job {
     stream: Stream,
     broken_at: u64,
+    lacking_at: u64,
     /// The blocks to merge.
     blocks: Range<u64>,
     is_thorough: bool,
@@ -76,6 +79,12 @@ impl Base {
         if may_wait && zone.zone.log_kept.is_zero() {
             return Ok(false);
         }
+        // A purge rewrites cold history after it has trimmed the logs, and may do so for hours.
+        if clock.age(base_ms) > 10 * self.duration
+            && zone.cold_revision().await? != self.manifest.cold_revision
+        {
+            return Ok(true);
+        }
         for (shard, first) in &self.firsts {
             if zone.raw.trimmed(*shard).await? > *first {
                 return Ok(true);
@@ -84,9 +93,11 @@ impl Base {
         Ok(false)
     }
 
-    /// Returns whether an incremental backup should bring the manifest up to date.
-    fn needs_child(&self, options: &CreateOptions) -> bool {
+    /// Returns whether an incremental backup should look for missing files, or bring the manifest up
+    /// to date. One of an earlier release has no next shipment, and that release would ignore the log.
+    fn needs_child(&self, options: &CreateOptions, lacking_at: u64) -> bool {
         !self.manifest.missing.is_empty()
+            || self.manifest.next_shipment <= lacking_at
             || self.manifest.directory != options.directory
             || self.manifest.zones != options.zones
     }
@@ -96,7 +107,8 @@ impl Job {
     /// Merges the complete blocks from `merged` on.
     pub(crate) fn new(session: &Session, merged: u64, is_thorough: bool) -> Self {
         let blocks = merged..(session.next - 1) / BLOCK;
-        Self { stream: session.stream, broken_at: session.broken_at, blocks, is_thorough }
+        let &Session { stream, broken_at, lacking_at, .. } = session;
+        Self { stream, broken_at, lacking_at, blocks, is_thorough }
     }
 
     pub(crate) async fn run(self, source: &dyn Source) -> anyhow::Result<Outlook> {
@@ -113,7 +125,7 @@ impl Job {
                 if base.protects(self.stream, self.broken_at)
                     && !base.is_outdated(zone, &clock).await? =>
             {
-                (base.needs_child(options), Some(Check::Sizes))
+                (base.needs_child(options, self.lacking_at), Some(Check::Sizes))
             }
             Some(_) | None => (true, None),
         };
@@ -154,7 +166,9 @@ async fn read_base(opened: &Opened, is_thorough: bool) -> anyhow::Result<Option<
             }
         }
         let firsts = backup.state().await?.shards.iter().map(|it| (it.shard, it.first)).collect();
-        anyhow::Ok(Base { manifest, firsts })
+        let full = &backup.chain[0];
+        let duration = Duration::from_millis(full.created_ms.saturating_sub(full.base_ms));
+        anyhow::Ok(Base { manifest, firsts, duration })
     };
     match Box::pin(read).await {
         Ok(base) => Ok(Some(base)),
@@ -234,8 +248,14 @@ impl Upkeep {
         self.base().is_some_and(|base| base.protects(session.stream, session.broken_at))
     }
 
+    /// Like [`Self::protects`], if a backup has also looked for the files that the log lacks.
+    fn covers(&self, session: &Session) -> bool {
+        let after = session.broken_at.max(session.lacking_at);
+        self.base().is_some_and(|base| base.protects(session.stream, after))
+    }
+
     pub(super) fn is_complete(&self, session: &Session) -> bool {
-        self.protects(session) && self.base().is_some_and(|it| it.manifest.missing.is_empty())
+        self.covers(session) && self.base().is_some_and(|it| it.manifest.missing.is_empty())
     }
 
     pub(super) fn is_running(&self) -> bool {
@@ -256,7 +276,7 @@ impl Upkeep {
 
     pub(super) async fn start_if_due(&mut self, session: &Session) {
         let now = Instant::now();
-        let is_urgent = !self.protects(session) && self.error.is_none();
+        let is_urgent = !self.covers(session) && self.error.is_none();
         if self.is_running() || (now < self.next_check && !is_urgent) {
             return;
         }
@@ -273,7 +293,10 @@ impl Upkeep {
     async fn is_due(&self, session: &Session) -> Result<bool, StoreError> {
         let Opened { zone, options, .. } = &session.opened;
         let (Some(outlook), Some(base)) = (&self.outlook, self.base()) else { return Ok(true) };
-        if !self.protects(session) || base.needs_child(options) || outlook.prune_error.is_some() {
+        if !self.protects(session)
+            || base.needs_child(options, session.lacking_at)
+            || outlook.prune_error.is_some()
+        {
             return Ok(true);
         }
         let clock = Clock::read(&*zone.raw, &zone.zone).await?;
@@ -322,25 +345,26 @@ impl Upkeep {
         let base = outlook.base.as_ref();
         let summary = outlook.created.clone().or_else(|| base.map(|it| it.manifest.summary()));
         self.warnings = summary.map(|it| it.warnings).unwrap_or_default();
-        let error = match base.filter(|it| it.protects(job.stream, job.broken_at)) {
-            Some(base) => (!base.manifest.missing.is_empty()).then_some(INCOMPLETE),
-            None => Some("the new backup is missing from the destination"),
-        };
+        let error =
+            match base.filter(|it| it.protects(job.stream, job.broken_at.max(job.lacking_at))) {
+                Some(base) => (!base.manifest.missing.is_empty()).then_some(INCOMPLETE),
+                None => Some("the new backup is missing from the destination"),
+            };
         self.outlook = Some(outlook);
         error.map(str::to_owned)
     }
 
     /// Waits until a restore reaches the end of the session's log.
     pub(super) async fn protect(&mut self, session: &Session) -> anyhow::Result<()> {
-        if !self.protects(session) {
+        if !self.covers(session) {
             self.finish().await;
         }
-        if !self.protects(session) {
+        if !self.covers(session) {
             self.start(Job::new(session, u64::MAX, false));
             self.finish().await;
         }
         self.running = None;
-        ensure!(self.protects(session), "{}", self.error.as_deref().unwrap_or_default());
+        ensure!(self.covers(session), "{}", self.error.as_deref().unwrap_or_default());
         Ok(())
     }
 }

@@ -12,52 +12,50 @@ use crate::repository::found;
 use crate::segment::{Segment, Writer};
 use crate::zone::ZoneAccess;
 
+#[derive(Default)]
 pub(super) struct Uploads {
-    /// The keys of files that the destination has. Any other one is at worst copied twice.
-    shipped: HashSet<String>,
-    /// The files that were in no accessible storage, by the table entry that names them.
-    missing: BTreeMap<String, Named>,
+    pub(super) files: Vec<Segment>,
+    /// The places that had them.
+    pub(super) places: BTreeSet<String>,
+    /// Names some of the files that were in no accessible storage.
+    pub(super) missing: Vec<String>,
 }
 
 impl Uploads {
-    pub(super) fn new(shipped: HashSet<String>) -> Self {
-        Self { shipped, missing: BTreeMap::new() }
-    }
-
-    /// Returns the segments with the new files, and the places that had them.
+    /// `shipped` has keys of files that the destination has. Any other one is at worst copied twice.
     pub(super) async fn copy(
-        &mut self,
         zone: &ZoneAccess,
         frames: &[LogFrame],
+        shipped: &mut HashSet<String>,
         mut out: Writer<'_>,
-    ) -> anyhow::Result<(Vec<Segment>, Vec<String>)> {
+    ) -> anyhow::Result<Self> {
+        // The files of an entry that the same frames delete may be gone.
+        let mut entries = BTreeMap::<String, Named>::new();
         let changes = frames.iter().flat_map(|frame| &frame.changes);
         for entry in changes.filter_map(|change| change.event.stored()) {
             if let Some(named) = inventory::named_by(entry, &zone.zone) {
-                self.missing.insert(inventory::key_of(entry), named);
-            } else if !self.missing.is_empty() {
-                self.missing.remove(&inventory::key_of(entry));
+                entries.insert(inventory::key_of(entry), named);
+            } else if !entries.is_empty() {
+                entries.remove(&inventory::key_of(entry));
             }
         }
-        let mut places = BTreeSet::new();
-        for named in self.missing.values_mut() {
-            for key in &named.keys {
-                if !self.shipped.contains(key)
-                    && let Some(place) = Box::pin(copy(zone, named.service, key, &mut out)).await?
-                {
-                    places.insert(place);
-                    self.shipped.insert(key.clone());
+        let mut uploads = Self::default();
+        for Named { service, keys, is_optional } in entries.into_values() {
+            for key in keys {
+                if shipped.contains(&key) {
+                    continue;
+                }
+                if let Some(place) = Box::pin(copy(zone, service, &key, &mut out)).await? {
+                    uploads.places.insert(place);
+                    shipped.insert(key);
+                } else if !is_optional && uploads.missing.len() < NAMED_FILES_MAX {
+                    let state = "was in no bucket or folder that the backup could access";
+                    uploads.missing.push(format!("the file {key} {state}"));
                 }
             }
-            named.keys.retain(|key| !self.shipped.contains(key));
         }
-        self.missing.retain(|_, named| !named.keys.is_empty());
-        Ok((out.finish().await?, places.into_iter().collect()))
-    }
-
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let keys = self.missing.values().flat_map(|named| &named.keys).take(NAMED_FILES_MAX);
-        keys.map(|key| format!("the file {key} was in no accessible bucket or folder")).collect()
+        uploads.files = out.finish().await?;
+        Ok(uploads)
     }
 }
 

@@ -401,6 +401,22 @@ async fn a_file_is_shipped_once_and_is_not_restored_after_its_deletion() {
 }
 
 #[tokio::test]
+async fn a_file_that_was_not_found_makes_the_log_incomplete_until_a_backup_has_it() {
+    let mut site = Site::used().await;
+    site.zone.places[0].prefixes = vec!["legal-holds".into()];
+    let mut session = site.session().await;
+    site.upkeep(&session).await;
+    let object = json!({"key": "files/f", "checksums": objects::Checksums::of(b"f")});
+    let event = entry("legal-holds/h/objects/0", "0", Some(object.to_string().into_bytes()));
+    site.acknowledge(SHARD, single(3, 1, |_| event.clone())).await;
+    ship(&mut session).await;
+    assert!(site.until(u64::MAX).await.0.ensure_complete().await.is_err());
+    site.put_file("legal-holds/demo/h/files/f", b"f".to_vec()).await;
+    assert!(site.upkeep(&site.session().await).await);
+    site.until(u64::MAX).await.0.ensure_complete().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_copy_takes_the_destination_over_unless_it_is_older_or_its_original_runs() {
     let (site, copy) = (Site::used().await, Site::used().await);
     let mut options = CreateOptions { id: new_id(), ..CreateOptions::default() };
