@@ -173,7 +173,7 @@ schema:
 # zones has a destination, or `enabled` is false.
 backup:
   enabled: true
-  # Identical in all regions of a zone.
+  # Identical in all regions. Each uses those of its own zones.
   destinations: {}
   #  eu: s3://hearth-backup-eu/mesh
   # Renders Jobs that restore the zones. Use it only with `helm template`, as in the guide. They

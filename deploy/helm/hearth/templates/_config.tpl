@@ -106,7 +106,7 @@ url = {{ toJson $region.url }}
 {{- define "hearth.services" -}}
 {{- $services := set (deepCopy .Values.services) "dir" "/var/lib/hearth/services" }}
 {{- $backups := list }}
-{{- range $zone, $url := .Values.backup.destinations }}
+{{- range $zone, $url := include "hearth.destinations" . | fromJson }}
   {{- $backups = append $backups (dict "zone" $zone "to" $url) }}
 {{- end }}
 {{- with $backups }}{{ $_ := set $services "backup" . }}{{ end }}

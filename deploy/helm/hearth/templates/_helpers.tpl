@@ -93,6 +93,17 @@ and cannot end with a hyphen, so a name that does not fit is cut and ends with a
 [{{ if $replicas.core }}"core", {{ end }}"edge"{{ if $replicas.worker }}, "worker"{{ end }}]
 {{- end }}
 
+{{/* Returns a JSON object with the backup destination of each zone of this region that has one. */}}
+{{- define "hearth.destinations" -}}
+{{- $destinations := dict }}
+{{- range (fromToml .Values.world).zone }}
+  {{- if has (include "hearth.regionName" $) .regions }}
+    {{- $destinations = merge $destinations (pick $.Values.backup.destinations .name) }}
+  {{- end }}
+{{- end }}
+{{- toJson $destinations }}
+{{- end }}
+
 {{/* Returns a JSON list of what the region lacks for production. Without a `url`, it is a trial. */}}
 {{- define "hearth.gaps" -}}
 {{- $region := include "hearth.regionName" . }}

@@ -1,7 +1,7 @@
 {{- if .Values.backup.restore }}
 {{- $inherited := pick .Values.worker "secrets" "env" "envFrom" "volumes" "volumeMounts" "serviceAccountName" }}
 {{- $pod := merge (deepCopy .Values.backup) $inherited }}
-{{- range $zone, $url := .Values.backup.destinations }}
+{{- range $zone, $url := include "hearth.destinations" . | fromJson }}
 {{- $args := concat (list "backup" "restore" "--from" $url "--zone" $zone "--json") $pod.extraArgs }}
 ---
 apiVersion: batch/v1

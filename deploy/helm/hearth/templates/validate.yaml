@@ -32,10 +32,13 @@
   {{- fail "store refers to files in /etc/hearth/store, so set secrets.store" }}
 {{- end }}
 
+{{- $destinations := include "hearth.destinations" . | fromJson }}
 {{- with .Values.backup }}
-  {{- if and .restore (not .destinations) }}{{ fail "backup.restore requires backup.destinations" }}{{ end }}
+  {{- if and .restore (not $destinations) }}
+    {{- fail "backup.restore requires backup.destinations for a zone of this region" }}
+  {{- end }}
   {{- if and .destinations (not .enabled) }}{{ fail "backup.destinations requires backup.enabled" }}{{ end }}
-  {{- range $url := .destinations }}
+  {{- range $url := $destinations }}
     {{- $isKept := not (hasPrefix "file://" $url) }}
     {{- range $.Values.worker.volumeMounts }}
       {{- $isKept = or $isKept (hasPrefix (print "file://" (clean .mountPath) "/") (print $url "/")) }}
@@ -47,18 +50,16 @@
 {{- $region := include "hearth.regionName" . }}
 {{- $workers := int (include "hearth.region" . | fromJson).replicas.worker }}
 {{- $zones := dict }}
+{{- $unknown := .Values.backup.destinations }}
 {{- range (fromToml .Values.world).zone }}
+  {{- $unknown = omit $unknown .name }}
   {{- if has $region .regions }}{{ $_ := set $zones .name .regions }}{{ end }}
 {{- end }}
-{{- range keys .Values.backup.destinations }}
-  {{- if not (hasKey $zones .) }}
-    {{- fail (printf "backup.destinations: %s is not a zone of region %s" . $region) }}
-  {{- end }}
-  {{- if not $workers }}{{ fail (print "backup.destinations requires a worker in " $region) }}{{ end }}
-{{- end }}
+{{- range keys $unknown }}{{ fail (print "backup.destinations: the world has no zone " .) }}{{ end }}
+{{- if and $destinations (not $workers) }}{{ fail (print "backup.destinations requires a worker in " $region) }}{{ end }}
 
 {{- /* A release that exists must still be able to change. Its notes name what it lacks. */}}
-{{- if .Release.IsInstall }}
+{{- if and .Release.IsInstall (not .Values.backup.restore) }}
   {{- with include "hearth.gaps" . | fromJsonArray }}{{ fail (join "; " .) }}{{ end }}
 {{- end }}
 

@@ -35,6 +35,7 @@ const UPKEEP_UNIT: &str = include_str!("../../../../../deploy/systemd/hearth-upk
 pub(super) fn add(plan: &Plan, cluster: &Cluster<'_>, output: &mut Output) -> Vec<ConfigError> {
     let all_roles = [Role::Core, Role::Edge];
     let mut errors = unused_settings(&plan.settings, &all_roles, !cluster.is_external());
+    errors.extend(unused_services(plan));
     let addresses = addresses(plan);
     errors.extend(addresses.locate(Addresses::parse(&addresses.text, &plan.world).err()));
     for host in &plan.hosts {
@@ -169,6 +170,18 @@ fn unused_settings(settings: &Settings, roles: &[Role], is_server: bool) -> Vec<
         }
     }
     errors
+}
+
+fn unused_services(plan: &Plan) -> Option<ConfigError> {
+    let names_file =
+        |settings: &Settings| settings.get("services").is_some_and(|it| it.contains_key("file"));
+    let is_used = !names_file(&plan.settings)
+        && plan.hosts.iter().any(|host| host.has(Role::Worker) && !names_file(&host.settings));
+    (!is_used && !plan.services.is_empty()).then(|| ConfigError {
+        line: plan.line_containing("[services"),
+        problem: "[services] applies to no worker".into(),
+        hint: "add a worker, or move these keys to the file in the setting services.file".into(),
+    })
 }
 
 /// Returns whether the value of `section.key` is a path.

@@ -139,7 +139,7 @@ pub(super) struct Plan {
     /// The plan without the keys of [`PlanFile`].
     pub(super) world_text: String,
     pub(super) settings: Settings,
-    services: BTreeMap<String, toml::Value>,
+    pub(super) services: BTreeMap<String, toml::Value>,
     pub(super) plain_http: bool,
     pub(super) database: Database,
     pub(super) hosts: Vec<Located<Host>>,

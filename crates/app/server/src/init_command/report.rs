@@ -69,6 +69,11 @@ impl Report {
                 *core.name
             ));
         }
+        if has_new_zones && !plan.hosts.iter().any(|host| host.has(Role::Database)) {
+            let step = "Start or restart `hearth upkeep` for every database server \
+                        (docs/guides/database.md#an-existing-cluster).";
+            report.next.push(step.to_owned());
+        }
         report.add_starts(has_new_topology);
         let unsecured = plan.hosts.iter().filter(|host| lacks_tls(plan, host));
         let proxy = "put a proxy that terminates TLS in front of the edge, and list it in the \
@@ -78,6 +83,9 @@ impl Report {
         let decommission = "run `nodetool decommission` unless the server is dead, and erase the \
                             database's disks once `nodetool status` no longer lists it";
         report.add_step(&leaving, decommission);
+        let agents = report.hosts(Change::Removed, |file| file == "upkeep.toml");
+        let removal = "run `systemctl disable --now hearth-upkeep` and delete /etc/hearth/upkeep*";
+        report.add_step(&agents, removal);
         report
     }
 
@@ -119,6 +127,10 @@ impl Report {
                 &added,
                 &format!("run `systemctl enable --now --no-block hearth@{role}`"),
             );
+            // The node's unit starts the renewal, but only if it finds an issuer.
+            let issuers = self.hosts(Change::Added, |file| file == format!("{role}-issuer.pem"));
+            let renewal = format!("run `systemctl start hearth-certificate@{role}`");
+            self.add_step(&(&issuers - &added), &renewal);
             // A running node reloads the certificates, the other nodes' addresses and the tenants.
             let needs_restart = |file: &str| match file.strip_prefix(&format!("{role}/")) {
                 Some("world.toml") => has_new_topology,

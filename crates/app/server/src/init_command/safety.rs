@@ -1,10 +1,15 @@
 //! Finds what a plan lacks for production: TLS, backups, and the service that removes deleted data.
 
+use std::path::Path;
+
 use config::ConfigError;
 use toml::{Table, Value};
 use url::{Host as UrlHost, Url};
 
 use super::plan::{Host, Plan, Role};
+
+/// The only folder in which `hearth@.service` lets a node write backups.
+const BACKUP_FOLDER: &str = "/var/backups/hearth";
 
 /// Returns the gaps of a plan. One whose edges only this machine can reach is a trial, and has none.
 pub(super) fn gaps(plan: &Plan) -> Vec<ConfigError> {
@@ -50,6 +55,13 @@ pub(super) fn gaps(plan: &Plan) -> Vec<ConfigError> {
             );
             add(name, format!("zone {name} has no destination for its backups"), hint);
         }
+        let entries = shipping.iter().flat_map(|file| of_zone(file.get("backup"), name));
+        let mut destinations = entries.filter_map(|entry| entry.get("to")?.as_str());
+        if let Some(to) = destinations.find(|to| is_read_only(to)) {
+            let problem = format!("the nodes could not write the backups of zone {name} to {to}");
+            let hint = format!("use s3://BUCKET, or a folder in {BACKUP_FOLDER} that they share");
+            add(to, problem, hint);
+        }
         // One node makes the backup, and it cannot read the folders of the others.
         let lacking = shipping.iter().find_map(|file| missing_bucket(file, name, &regions));
         if let Some((service, region)) = lacking.filter(|_| in_zone.len() > 1) {
@@ -63,6 +75,12 @@ pub(super) fn gaps(plan: &Plan) -> Vec<ConfigError> {
         }
     }
     gaps
+}
+
+/// Returns whether a destination is a folder outside [`BACKUP_FOLDER`].
+fn is_read_only(destination: &str) -> bool {
+    let (scheme, path) = destination.split_once("://").unwrap_or(("file", destination));
+    scheme == "file" && !Path::new(path).starts_with(BACKUP_FOLDER)
 }
 
 fn is_loopback(url: &str) -> bool {

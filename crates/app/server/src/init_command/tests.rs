@@ -272,12 +272,39 @@ fn a_removed_node_is_revoked_even_if_its_folder_is_gone_and_its_name_returns() {
 }
 
 #[test]
+fn a_running_node_that_gets_its_first_issuer_must_start_the_renewal() {
+    let init = Fixture::new();
+    assert!(!init.run(TRIAL, false).unwrap().contains("hearth-certificate"));
+    let mut state: serde_json::Value = serde_json::from_str(&init.files()["state.json"]).unwrap();
+    state["files"].as_object_mut().unwrap().remove("eu-2/core-issuer.pem").unwrap();
+    fs::write(init.path("state.json"), state.to_string()).unwrap();
+    fs::remove_file(init.path("eu-2/core-issuer.pem")).unwrap();
+    let report = init.run(TRIAL, false).unwrap();
+    assert!(
+        report.ends_with("On eu-2, run `systemctl start hearth-certificate@core`."),
+        "{report}"
+    );
+}
+
+#[test]
+fn an_existing_cluster_needs_agents_of_its_own() {
+    let plan = TRIAL.replace("[\"database\"]", "['core']")
+        + "[settings.store]\ncontact_points = ['db']\n\
+           datacenters = { eu-west = 'a', us-east = 'b', ap-south = 'c' }";
+    let init = Fixture::new();
+    assert!(init.run(&plan, false).unwrap().contains("`hearth upkeep` for every database server"));
+    assert_eq!(init.run(&plan, false).unwrap(), "nothing changed");
+}
+
+#[test]
 fn a_replaced_database_server_is_erased_last() {
     let init = Fixture::new();
     init.run(TRIAL, false).unwrap();
     let plan = TRIAL.replace("\"eu-1\"", "'b'").replace("10.1.0.11", "10.1.0.8");
     let report = init.run(&plan, false).unwrap();
-    let steps = ["install.sh as", "#replacing-a-server", "On b, start", "hearth@core", "erase"];
+    let agent = "On eu-1, run `systemctl disable --now hearth-upkeep` and delete";
+    let steps =
+        ["install.sh as", "#replacing-a-server", "On b, start", "hearth@core", "erase", agent];
     assert!(steps.map(|step| report.find(step).expect(step)).is_sorted(), "{report}");
 }
 
@@ -385,6 +412,8 @@ fn an_unsafe_plan_is_refused_only_for_a_new_deployment_and_unless_it_says_so() {
     for (plan, problem) in [
         (&plain, "without TLS"),
         (&no_backups, "zone global has no destination"),
+        (&EXAMPLE.replace("s3://example-backups", "example-backups"), "could not write"),
+        (&EXAMPLE.replace("s3://example-backups", "file:///srv"), "could not write"),
         (&without("example-media-us"), "lack the media files of us-east"),
         (&EXAMPLE.replacen(", \"worker\"", "", 1), "no node in eu-west runs the compliance"),
     ] {
@@ -398,10 +427,12 @@ fn an_unsafe_plan_is_refused_only_for_a_new_deployment_and_unless_it_says_so() {
         assert!(init.run(plan, false).unwrap().contains(problem), "{problem}");
     }
     let waived = no_backups.replace("[services]", "[services]\nno_backups = true");
-    for plan in [format!("plain_http = true\n{plain}"), waived] {
+    let folder = EXAMPLE.replace("s3://example-backups", "file:///var/backups");
+    for plan in [format!("plain_http = true\n{plain}"), waived, folder] {
         assert!(!Fixture::new().run(&plan, false).unwrap().contains("Change the plan"));
     }
     for (right, wrong, problem) in [
+        ("[settings.edge]", "[settings]\nservices.file = '/s'\n[settings.edge]", "to no worker"),
         ("media.bucket", "media.buckit", "did you mean \"bucket\""),
         ("s3://example-backups", "s4://example-backups", "expected file:///DIRECTORY"),
     ] {
