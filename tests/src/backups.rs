@@ -54,7 +54,9 @@ impl Backups {
     /// Kills a mesh after all its changes have reached the destination, and replaces its data
     /// directory with the backup. Returns the counts that are printed for a zone.
     pub fn restore(&self, mesh: &mut Mesh, zone: &str) -> Value {
-        mesh.kill_9();
+        if mesh.is_running() {
+            mesh.kill_9();
+        }
         self.add(mesh);
         fs::remove_dir_all(mesh.dir()).unwrap();
         let output = run_ok(&mut self.command(mesh, mesh.dir()));

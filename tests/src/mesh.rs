@@ -338,6 +338,11 @@ impl Mesh {
         drop(self.process.take().expect("the mesh is running"));
     }
 
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
     /// Sends SIGTERM and waits for a graceful shutdown.
     pub fn stop(&mut self) {
         let status = self.process.take().expect("the mesh is running").stop();

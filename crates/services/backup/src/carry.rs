@@ -29,7 +29,8 @@ pub(crate) async fn apply(
     era: Era,
     log: &mut LaterChanges,
 ) -> anyhow::Result<()> {
-    let conversations = std::mem::take(&mut log.conversations);
+    let mut conversations = std::mem::take(&mut log.conversations);
+    conversations.values_mut().for_each(|it| it.drop_unknown_tenants(&zone.world, &log.erasures));
     if conversations.is_empty() {
         return Ok(());
     }

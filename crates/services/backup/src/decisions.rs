@@ -53,6 +53,8 @@ pub struct Later {
     pub tenants_without_admin: Vec<TenantId>,
     /// Describes the parts of the later log that are missing, and whose changes are undone.
     pub gaps: Vec<String>,
+    /// The time up to which the destination has any change.
+    pub known_until: jiff::Timestamp,
 }
 
 /// The intact objects that were found anywhere, by key.
@@ -252,6 +254,8 @@ impl Decisions {
         total.tenants_without_admin =
             Box::pin(admins::tenants_without_admin(zone, &self.objects, erasures)).await?;
         total.gaps.clone_from(&log.gaps);
+        let until_ms = log.period_ms.map_or_else(|| backup.as_of_ms(), |(_, until_ms)| until_ms);
+        total.known_until = jiff::Timestamp::from_millisecond(until_ms.cast_signed())?;
         self.write_ledgers(zone).await.map(|()| total)
     }
 

@@ -127,12 +127,16 @@ pub(crate) async fn prepare(
     let mut decisions =
         Box::pin(Decisions::read(zone, &backup.repository, as_of_ms, original.as_ref())).await?;
     let mut log = LaterChanges::new(decisions.skips(zone, options.skip.as_ref())?);
+    // The original has all that its copy has.
+    let source = original.as_ref().unwrap_or(&backup.repository);
     if !options.is_drill {
-        // The original has all that its copy has.
-        Box::pin(log.read(zone, backup, original.as_ref().unwrap_or(&backup.repository))).await?;
+        Box::pin(log.read(zone, backup, source)).await?;
     }
     // Those releases left a gap before each full backup, and mirrored their decisions instead.
-    if !log.gaps.is_empty() && manifest::is_newest_of_first_releases(&backup.repository).await? {
+    if !log.gaps.is_empty()
+        && manifest::is_newest_of_first_releases(source).await?
+        && Stream::all(source).await?.is_empty()
+    {
         log = LaterChanges::default();
     }
     if let Some(gap) = log.gaps.first().filter(|_| !options.allows_gaps) {
@@ -175,7 +179,8 @@ pub(crate) async fn finish(
     let Fork { restore, decisions, erasures, mut log, original } = fork;
     if log.has_held_objects {
         let repository = original.as_ref().unwrap_or(&backup.repository);
-        Box::pin(backup.restore_later_files(zone, repository, HELD_OBJECTS)).await?;
+        log.gaps
+            .extend(Box::pin(backup.restore_later_files(zone, repository, HELD_OBJECTS)).await?);
         // They may be encrypted with a later key.
         if let Some(record) = log.key_record.take() {
             let restored = retry(|| zone.raw.key_record(zone.zone.id)).await?;

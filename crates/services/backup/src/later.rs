@@ -82,12 +82,13 @@ impl Backup {
     }
 
     /// Writes the later files whose keys have a prefix to the places that they came from.
+    /// Returns a sentence for each damaged part.
     pub(crate) async fn restore_later_files(
         &self,
         zone: &ZoneAccess,
         repository: &Repository,
         prefix: &str,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Vec<String>> {
         let mut groups = Vec::<Vec<Segment>>::new();
         for step in Box::pin(self.later_steps(repository)).await? {
             match step {
@@ -101,11 +102,18 @@ impl Backup {
                 Step::Damage(_) => {}
             }
         }
+        let mut damage = Vec::new();
         for segments in &groups {
-            let reader = segment::Reader::new(repository, segments.iter().collect());
-            Box::pin(files::restore_under(reader, &zone.places, prefix)).await?;
+            // A failure of the target must still end the restore.
+            match Box::pin(first_damage(repository, segments)).await? {
+                Some(sentence) => damage.push(sentence),
+                None => {
+                    let reader = segment::Reader::new(repository, segments.iter().collect());
+                    Box::pin(files::restore_under(reader, &zone.places, prefix)).await?;
+                }
+            }
         }
-        Ok(())
+        Ok(damage)
     }
 
     /// Lists the later shipments and backups in the order in which they were made.
@@ -127,9 +135,11 @@ impl Backup {
             }
         }
         backups.retain(|(_, state)| has_later_frames(state, &ends));
-        // The lengths of the logs order the backups without a clock.
+        // The lengths of the logs order the backups without a clock. Of equal ones, the first has the frames.
         let length = |state: &State| state.shards.iter().map(|it| it.end.slot.0).sum::<u64>();
-        backups.sort_by_key(|(manifest, state)| (manifest.log_start(), length(state)));
+        backups.sort_by_key(|(it, state)| {
+            (it.log_start(), length(state), it.logs.is_empty(), it.created_ms)
+        });
         let mut streams = BTreeSet::from_iter(Stream::all(repository).await?);
         streams.extend(backups.iter().map(|(manifest, _)| manifest.log_start().0));
         let mut backups = backups.into_iter().peekable();
@@ -148,6 +158,19 @@ impl Backup {
         }
         Ok(steps)
     }
+}
+
+async fn first_damage(
+    repository: &Repository,
+    segments: &[Segment],
+) -> anyhow::Result<Option<String>> {
+    for segment in segments {
+        match segment.verify(repository, segment::Check::Checksums).await {
+            Err(error) if !is_outage(&error) => return Ok(Some(format!("{error:#}"))),
+            verified => verified?,
+        }
+    }
+    Ok(None)
 }
 
 fn has_later_frames(state: &State, ends: &BTreeMap<ShardId, Position>) -> bool {

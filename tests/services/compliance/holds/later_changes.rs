@@ -37,6 +37,11 @@ async fn a_restore_keeps_later_edits_names_settings_and_the_bans_and_blocks_of_u
     ann.request_ok("PUT", &format!("{settings}/bans/zq-troll"), json!({"kind": "ban"})).await;
     ann.request_ok("PATCH", "/v1/users/me", json!({"display_name": "zq-later"})).await;
     ann.show_presence("nobody").await;
+    let guest = User::new(&mesh, EU, "demo", "zq-guest");
+    guest.join(&link).await;
+    ann.change_members(&group, json!({"remove": ["zq-guest"]})).await;
+    let refusal = guest.join(&link).await;
+    assert_ne!(refusal, "");
     new.request_ok("PUT", "/v1/blocks/zq-troll", Value::Null).await;
     new.until_joined(&lobby).await;
     new.request_ok("POST", &format!("/v1/groups/{lobby}/leave"), Value::Null).await;
@@ -50,6 +55,7 @@ async fn a_restore_keeps_later_edits_names_settings_and_the_bans_and_blocks_of_u
     assert_eq!(kinds.map(|kind| &counts[kind]), [1; 4], "{counts}");
     mesh.start();
     assert_eq!(troll.join(&link).await, "forbidden");
+    assert_eq!(guest.join(&link).await, refusal);
     assert_eq!(new.get("/v1/blocks").await["user_ids"], json!(["zq-troll"]));
     assert_eq!(new.try_send(&lobby).await, "not_a_member");
     let history = ann.get(&format!("/v1/conversations/{group}/messages")).await["messages"].take();
@@ -145,7 +151,7 @@ async fn a_gap_in_the_later_log_is_refused_unless_it_is_allowed() {
     fs::remove_dir_all(mesh.dir()).unwrap();
     assert_fails(backups.command(&mesh, mesh.dir()), "this would undo deletions").await;
     let output = backups.command(&mesh, mesh.dir()).arg("--allow-incomplete").output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains("are undone"), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("may be undone"), "{output:?}");
     mesh.start();
     assert_eq!(ann.message(&group, late).await["deleted"], true);
 }

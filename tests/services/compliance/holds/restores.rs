@@ -50,7 +50,10 @@ async fn a_restored_hold_does_not_copy_a_user_who_was_erased_before_it() {
     let scenario = Box::pin(Scenario::plant(user, officer.clone())).await;
     // The deletions in a moved conversation name their files.
     mesh.run_ok(&["conversation", "move", &scenario.conversations[0], "--to", "us-east"]);
+    let group = scenario.user.group(&[]).await;
+    let seq = scenario.user.send(&group, "draft").await;
     let backups = Backups::of(&mesh);
+    scenario.user.edit(&group, seq, MARKERS[0]).await;
     let erasure = scenario.erase().await;
     let hold = officer.start_job("legal_hold", json!({"name": "books", "tenant": true})).await;
     officer.until_job(&hold, "active").await;

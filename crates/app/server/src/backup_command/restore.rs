@@ -96,6 +96,10 @@ pub(super) async fn run(options: Restore) -> anyhow::Result<()> {
         if !selection.source.json && !summary.repeated.is_empty() {
             let counts = describe(&summary.repeated);
             out::line(format!("  later decisions that stay in force: {counts}"))?;
+            out::line(format!(
+                "  no change after {:.0} has reached these backups",
+                later.known_until
+            ))?;
         }
     }
     if mesh.config.is_none() && backups::has_destination(&mesh.data.path()?) {
@@ -136,7 +140,7 @@ fn warnings_about(later: &Later, is_skipping: bool) -> Vec<String> {
         ));
     }
     for gap in gaps {
-        warnings.push(format!("later deletions and losses of access are undone where {gap}"));
+        warnings.push(format!("later deletions, holds and losses of access may be undone: {gap}"));
     }
     if !skipped.is_empty() {
         warnings.push(format!("later decisions that are skipped: {}", describe(skipped)));

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use compliance::later;
+use compliance::{later, ledger_mirror};
 use service::decisions::Entry;
+use service::{legal_holds, revocations, suspensions};
+use topology::World;
 use wire::change::{Change, Event, Stored, StreamPosition};
 use wire::{ConversationId, ConversationKind, Epoch, Era, TenantId, UserId};
 
 use super::tables::{self, Rule, Write};
 use super::tally::{Effect, Tally};
-use super::writer::is_carried;
 use crate::later::Shipped;
 use crate::manifest::Backup;
 use crate::repository::Repository;
@@ -46,6 +47,29 @@ pub(super) struct Pending {
     pub(super) changes: BTreeMap<StreamPosition, Change>,
     /// The last write of each key.
     pub(super) writes: BTreeMap<String, Write>,
+}
+
+impl Pending {
+    /// No node repeats the erasures of a tenant that was added after the restored point. It may be
+    /// added again, so it keeps its revocations. Holds and suspensions have user IDs, and are
+    /// kept only if it has no erasure.
+    pub(super) fn drop_unknown_tenants(
+        &mut self,
+        world: &World,
+        erasures: &BTreeMap<String, Bytes>,
+    ) {
+        self.creator.take_if(|(tenant, _)| world.tenancy(tenant).is_none());
+        self.writes.retain(|_, Write { stored: Stored { tenant, table, .. }, .. }| {
+            let has_erasure = || {
+                let directory = format!("{}/", ledger_mirror::entries(tenant));
+                erasures.keys().any(|key| key.starts_with(&directory))
+            };
+            world.tenancy(tenant).is_some()
+                || table.starts_with(revocations::INDEX)
+                || ([legal_holds::TABLE, suspensions::TABLE].iter().any(|it| table.starts_with(it))
+                    && !has_erasure())
+        });
+    }
 }
 
 #[derive(Default)]
@@ -89,8 +113,9 @@ impl LaterChanges {
                 }
             };
             // The restore that started the backup's era has carried the changes of earlier ones.
-            let is_later =
-                |epoch: Epoch| Era::of(epoch) >= backup.manifest().era && !is_carried(epoch);
+            let is_later = |epoch: Epoch| {
+                Era::of(epoch) >= backup.manifest().era && !later::is_restored_epoch(epoch)
+            };
             for frame in frames.into_iter().filter(|frame| is_later(frame.epoch)) {
                 let (first_ms, last_ms) = self.period_ms.unwrap_or((u64::MAX, 0));
                 self.period_ms = Some((first_ms.min(frame.ts_ms), last_ms.max(frame.ts_ms)));

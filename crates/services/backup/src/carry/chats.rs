@@ -144,6 +144,15 @@ impl Step<'_, '_> {
             }
             roles.push((user, role));
         }
+        // Only the removal of a member keeps them from returning by the link with which they joined.
+        for user in remove.iter().filter(|user| *user != by) {
+            if !self.is_known(user)
+                && !self.writer.is_lost_account(&self.owner.tenant, user).await?
+            {
+                let (add, remove, roles) = (vec![user.clone()], Vec::new(), Vec::new());
+                self.administer(by, Administration::ChangeMembers { add, remove, roles }).await?;
+            }
+        }
         if roles.is_empty() && remove.is_empty() {
             return Ok(Effect::Unchanged);
         }

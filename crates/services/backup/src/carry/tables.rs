@@ -38,6 +38,7 @@ const RULES: [(Rule, &[&str]); 4] = [
             "decision-outbox",
             "erasure",
             "external-ids/",
+            "hooks/aliases",
             "hooks/cursors",
             "hooks/digests",
             "hooks/erasures",

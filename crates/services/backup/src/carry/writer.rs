@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
+use compliance::later::is_restored_epoch;
 use conversation::log::LogFrame;
 use conversation::moving::{DecisionContext, Offer};
 use conversation::projection::project_all;
@@ -17,8 +18,7 @@ use wire::change::Change;
 use wire::command::{Actor, Command};
 use wire::limits::CHANNEL_SEGMENTS;
 use wire::{
-    ConversationId, ConversationKind, Durability, Epoch, Era, Position, ShardId, Slot, TenantId,
-    UserId,
+    ConversationId, ConversationKind, Durability, Era, Position, ShardId, Slot, TenantId, UserId,
 };
 
 use super::tally::Effect;
@@ -29,11 +29,6 @@ use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
 const CHANGES_PER_READ: usize = 1_024;
 /// A slot has at most one row from each attempt of a restore.
 const ROWS_PER_SLOT_MAX: usize = Era::MAX.0 as usize;
-
-/// Returns whether a restore has written the frames of this epoch.
-pub(super) fn is_carried(epoch: Epoch) -> bool {
-    epoch > Epoch(0) && epoch == Era::of(epoch).floor()
-}
 
 pub(super) struct Writer<'a> {
     zone: &'a ZoneAccess,
@@ -73,7 +68,8 @@ impl<'a> Writer<'a> {
         loop {
             let slot = log.end.slot;
             let rows = retry(|| self.store.read_log(shard, slot, ROWS_PER_SLOT_MAX)).await?;
-            let row = rows.iter().rfind(|row| row.at.slot == slot && is_carried(row.at.epoch));
+            let row =
+                rows.iter().rfind(|row| row.at.slot == slot && is_restored_epoch(row.at.epoch));
             let Some(row) = row else { return Ok(log) };
             self.append(&mut log, &LogFrame::from_row(row)?).await?;
         }

@@ -177,6 +177,10 @@ impl Copier {
         shard: ShardId,
         frame: &LogFrame,
     ) -> Result<bool, Refusal> {
+        // A carried text may have been erased, or have expired, before the hold.
+        if crate::later::is_restored_epoch(frame.epoch) && change.ts_ms < hold.placed_ms {
+            return Ok(false);
+        }
         if hold.is_whole_tenant {
             let at = Position { epoch: frame.epoch, slot: frame.slot };
             return whole_tenant::follow(&self.shared, tenant, hold, change, shard, at).await;
