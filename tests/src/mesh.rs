@@ -143,6 +143,9 @@ pub struct Mesh {
     log: Option<PathBuf>,
     /// Environment variables for `hearth up`.
     env: Vec<(&'static str, OsString)>,
+    /// Otherwise a start without `--backup-to` has `--no-backups`, so that the result of
+    /// `hearth backup create` stays as it is.
+    remembers_backups: bool,
     /// The JSON line that `hearth up` prints when it is ready.
     pub ready: Value,
 }
@@ -238,6 +241,7 @@ impl Mesh {
     pub fn up_once_with(dir: TempDir, args: &[&str], env: &[(&'static str, String)]) -> Self {
         let mut mesh = Self::stopped(dir, Vec::new(), None);
         mesh.env.extend(env.iter().map(|(name, value)| (*name, value.into())));
+        mesh.remembers_backups = true;
         mesh.start_adding(args);
         mesh.args.clear();
         mesh
@@ -274,6 +278,7 @@ impl Mesh {
             files: Vec::new(),
             log,
             env: Vec::new(),
+            remembers_backups: false,
             ready: Value::Null,
         }
     }
@@ -298,6 +303,7 @@ impl Mesh {
         let mut process = Command::new(program)
             .args(["up", "--json", "--data"])
             .arg(self.dir.path())
+            .args((program == hearth() && !self.remembers_backups).then_some("--no-backups"))
             .args(&self.args)
             .envs(self.env.clone())
             .stdin(Stdio::null())

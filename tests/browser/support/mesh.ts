@@ -39,7 +39,8 @@ export class Mesh {
   /** `world` is the content of a world file. By default the mesh has three regions. */
   static async up({ world, args = [] }: { world?: string; args?: string[] } = {}): Promise<Mesh> {
     const directory = await mkdtemp(join(tmpdir(), "hearth-"));
-    const command = ["up", "--json", "--dev-login", "--data", join(directory, "data"), ...args];
+    const command = ["up", "--json", "--dev-login", "--no-backups"];
+    command.push("--data", join(directory, "data"), ...args);
     if (world) {
       await writeFile(join(directory, "world.toml"), world);
       command.push("--world", join(directory, "world.toml"));

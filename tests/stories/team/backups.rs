@@ -1,4 +1,4 @@
-//! What the running backup of a team's server keeps when the server is lost.
+//! The running backup of a team's server, and the restore of a lost server from it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -54,6 +54,13 @@ impl Team {
         let messages = self.ann.history(&self.group, 0).await;
         let bodies = messages.iter().filter_map(|it| it["body"].as_str());
         bodies.filter(|it| !it.is_empty()).map(str::to_owned).collect()
+    }
+
+    /// Makes a manual backup, and returns its notes.
+    async fn create(&self, place: &str) -> String {
+        let output = self.server.run(&format!("hearth backup create --to {place}")).await;
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
     }
 
     async fn doctor(&self) -> (bool, String) {
@@ -121,6 +128,27 @@ async fn a_server_keeps_its_choice_of_backups_and_reports_an_incomplete_stop() {
     team.start().await;
     let (is_ok, report) = team.doctor().await;
     assert!(!is_ok && report.contains("makes no backups"), "{report}");
+
+    // The place of its first manual backup then gets the later changes too.
+    let regretted = team.say("regretted").await;
+    assert!(team.create("manual").await.contains("from now on"));
+    assert!(team.create("other").await.contains("do not reach"));
+    team.ann.unsend(&team.group, regretted).await;
+    next_backup(&team.ann).await;
+    team.destination = "manual";
+    team.replace("").await;
+    assert_eq!(team.texts().await, ["during the outage", "after the move"]);
+
+    team.server.stop().await;
+    fs::remove_file(team.server.path("data/backup-schedule.json")).unwrap();
+    assert!(team.create("offline").await.contains("from now on"));
+    let leftover = team.server.path("data/main/services/drill-1");
+    fs::create_dir(&leftover).unwrap();
+    team.server.start(&format!("--url {} --backup-every 1", team.url)).await;
+    assert!(!leftover.exists());
+    let list = || team.server.run_ok("hearth backup list --from offline");
+    eventually("a further backup", || async { list().await.contains("incremental").then_some(()) })
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

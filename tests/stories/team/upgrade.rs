@@ -140,9 +140,9 @@ async fn a_team_of_the_release_is_upgraded_and_restored() {
     let mut server = Server::new();
     let url = format!("http://{}", free_address().await);
     // The later starts rely on the destination that the release has recorded.
-    let args = format!("--url {url}");
+    let args = format!("--url {url} --backup-every 1");
     server.program = released_hearth();
-    let ready = server.start(&format!("{args} --backup-to backups --backup-every 1")).await;
+    let ready = server.start(&format!("{args} --backup-to backups")).await;
     let mut team = Box::pin(Team::found(&url, &ready["setup_code"])).await;
     let login = json!({"username": "bob", "password": PASSWORD, "device_id": "phone"});
     let phone = post(&url, "/v1/login", login).await;

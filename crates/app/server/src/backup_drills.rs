@@ -42,8 +42,6 @@ pub(crate) struct Drills {
 impl Drills {
     /// Never returns. Several nodes may run this for one zone, and usually only one drills.
     pub(crate) async fn run(self) {
-        // A crash may have left a copy, which no purge would reach.
-        self.remove_copy().await;
         loop {
             if let Err(error) = Box::pin(self.drill_if_due()).await {
                 tracing::debug!(zone = self.zone.name, %error, "cannot schedule a drill, retrying");
@@ -80,7 +78,7 @@ impl Drills {
     /// Only verifies the checksums of a backup that cannot be restored here.
     async fn drill(&self) -> anyhow::Result<()> {
         let restored = if self.can_restore { self.restore().await } else { Ok(false) };
-        self.remove_copy().await;
+        remove_copy(&self.parent, &self.zone).await;
         if restored? {
             return Ok(());
         }
@@ -93,7 +91,7 @@ impl Drills {
 
     /// Returns `false` if the copy needs too much of the disk.
     async fn restore(&self) -> anyhow::Result<bool> {
-        let folder = self.folder();
+        let folder = folder_of(&self.parent, &self.zone);
         tokio::fs::create_dir_all(&folder).await.with_context(|| folder.display().to_string())?;
         let floor = FREE_BYTES_MIN.max(free_bytes(&folder)? / 2);
         let until_full = async {
@@ -119,19 +117,21 @@ impl Drills {
         command.stdin(Stdio::null()).kill_on_drop(true);
         command
     }
+}
 
-    fn folder(&self) -> PathBuf {
-        self.parent.join(format!("drill-{}", self.zone.id.0))
-    }
+fn folder_of(parent: &Path, zone: &Zone) -> PathBuf {
+    parent.join(format!("drill-{}", zone.id.0))
+}
 
-    async fn remove_copy(&self) {
-        let folder = self.folder();
-        match tokio::fs::remove_dir_all(&folder).await {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                tracing::warn!(folder = %folder.display(), %error, "cannot delete a drill's copy");
-            }
-            Ok(()) | Err(_) => {}
+/// Deletes the copy of a drill. Every start must call this, even without a destination, because no
+/// purge reaches the copy that an interrupted drill has left.
+pub(crate) async fn remove_copy(parent: &Path, zone: &Zone) {
+    let folder = folder_of(parent, zone);
+    match tokio::fs::remove_dir_all(&folder).await {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            tracing::warn!(folder = %folder.display(), %error, "cannot delete a drill's copy");
         }
+        Ok(()) | Err(_) => {}
     }
 }
 

@@ -10,7 +10,7 @@
 //! certificate, and `running_backup` ships its changes to the `destination`.
 
 mod acme;
-mod backup_choice;
+pub(crate) mod backup_choice;
 pub(crate) mod backups;
 mod banner;
 mod certificates;
@@ -27,6 +27,7 @@ mod external_files;
 mod first_run;
 mod growth;
 mod losses;
+mod named_backups;
 mod node;
 mod region;
 mod reload;
@@ -56,6 +57,7 @@ use store::embedded::{Finding, OpenError, OpenReport};
 use tasks::{Signal, Signals, Tasks};
 use wire::{NodeId, NodeRole, RegionId};
 
+use self::backup_choice::{Offer, Reach};
 use self::city::City;
 use self::data::Data;
 use self::destination::{BackupOptions, Destination};
@@ -65,6 +67,7 @@ use self::resources::{ResourceOptions, Resources};
 use self::running_backup::RunningBackup;
 use self::site::{Security, Site, SiteOptions};
 use crate::assembly::{Node, panic_problem};
+use crate::backup_drills::remove_copy;
 use crate::limits::UpLimits;
 use crate::services::Services;
 use crate::systemd;
@@ -160,6 +163,9 @@ struct LocalWorld {
     acme_retry: tokio::sync::Notify,
     /// Serializes reloads, so that an older file cannot replace a newer one.
     reloading: tokio::sync::Mutex<()>,
+    backup: parking_lot::Mutex<Option<RunningBackup>>,
+    /// The interval of `--backup-every`.
+    backup_interval: Option<Duration>,
 }
 
 /// Runs the mesh until Ctrl-C or SIGTERM. A demo also stops when its terminal closes.
@@ -194,17 +200,17 @@ pub fn run(options: Options, traffic: DemoTraffic) -> anyhow::Result<()> {
         control.block_on(async { Exporter::start(&telemetry, resources.world.clone()) })?;
     for zone in &resources.world.zones {
         control.block_on(backup::status::publish(&*resources.store.store(zone.regions[0]), zone));
+        control.block_on(remove_copy(&running_backup::drill_parent(&resources, zone), zone));
     }
-    let mesh = Arc::new(LocalWorld::new(resources));
-    let mut backup = destination.map(|it| RunningBackup::new(it, &mesh.resources));
+    let backup_interval = options.backups.backup_every.map(Duration::from_secs);
+    let mesh = Arc::new(LocalWorld::new(resources, destination, backup_interval));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
     let outcome = match started {
-        Ok(()) => {
-            control.block_on(serve(&mesh, &data, &options, traffic, backup.as_mut(), &mut signals))
-        }
+        Ok(()) => control.block_on(serve(&mesh, &data, &options, traffic, &mut signals)),
         Err(error) => Err(error),
     };
     let stopped = control.block_on(mesh.stop());
+    let backup = mesh.backup.lock().take();
     let shipped = backup.map_or(Ok(()), |backup| control.block_on(backup.finish()));
     control.block_on(traces.stop());
     control.shutdown_timeout(Duration::from_secs(1));
@@ -312,7 +318,6 @@ async fn serve(
     data: &Data,
     options: &Options,
     traffic: DemoTraffic,
-    mut backup: Option<&mut RunningBackup>,
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
     let tasks = Tasks::new("up");
@@ -389,19 +394,14 @@ async fn serve(
             tasks.spawn_until_stop("clock", compliance::clock::follow(store, zone.clone()));
         }
     }
-    if let Some(backup) = &mut backup {
-        backup.start(&tasks);
-    }
+    let backup_url = mesh.backup.lock().as_mut().map(|backup| {
+        backup.start();
+        backup.url().to_owned()
+    });
     if options.json {
         out::json(&ready(mesh, &local, setups.first()))?;
     } else {
-        banner::print(
-            mesh,
-            &local,
-            data.dir(),
-            &setups,
-            backup.as_deref().map(RunningBackup::url),
-        )?;
+        banner::print(mesh, &local, data.dir(), &setups, backup_url.as_deref())?;
     }
     let whole = Arc::clone(mesh);
     let problems = move || whole.regions.iter().flat_map(|region| region.problems()).collect();
@@ -431,7 +431,11 @@ fn ready(mesh: &LocalWorld, local: &LocalMesh, setup: Option<&Setup>) -> Ready {
 }
 
 impl LocalWorld {
-    fn new(resources: Resources) -> Self {
+    fn new(
+        resources: Resources,
+        destination: Option<Destination>,
+        backup_interval: Option<Duration>,
+    ) -> Self {
         let resources = Arc::new(resources);
         let world = Arc::clone(&resources.world);
         let regions = world.regions.iter().map(|region| {
@@ -448,12 +452,26 @@ impl LocalWorld {
             Arc::new(Region::new(&resources, region.id, info))
         });
         let regions = regions.collect();
+        let backup = destination.map(|it| RunningBackup::new(it, &resources, backup_interval));
         Self {
             resources,
             regions,
             acme_retry: tokio::sync::Notify::new(),
             reloading: tokio::sync::Mutex::default(),
+            backup: parking_lot::Mutex::new(backup),
+            backup_interval,
         }
+    }
+
+    /// Starts to back up to the offered place, if the mesh adopts it.
+    fn offer_destination(&self, offer: &Offer) -> anyhow::Result<Reach> {
+        let (resources, mut backup) = (&self.resources, self.backup.lock());
+        let reach = offer.apply(&resources.data_dir, &resources.world)?;
+        if reach == Reach::Adopted {
+            let destination = Destination::adopted(offer);
+            backup.insert(RunningBackup::new(destination, resources, self.backup_interval)).start();
+        }
+        Ok(reach)
     }
 
     /// Starts the renewal of the certificate, waits for the shards, and returns the set-up links.

@@ -416,6 +416,7 @@ impl Process {
         );
         shared.tasks.spawn("store", watch);
         for zone in context.world.zones_of(context.node.region) {
+            crate::backup_drills::remove_copy(&services.data_dir(), zone).await;
             let last_backup = backup::status::watch(store.clone(), zone.clone());
             shared.tasks.spawn_until_stop("last backup", last_backup);
             let clock = compliance::clock::follow(store.clone(), zone.clone());

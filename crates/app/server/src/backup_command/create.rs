@@ -5,11 +5,13 @@ use backup::{CreateOptions, Location, Summary};
 use clap::Args;
 use control_api::client::Control;
 use control_api::discovery::LocalMesh;
+use control_api::out;
 
 use super::deployment::Deployment;
 use super::output::{GUIDE, print};
 use super::selection::{Mesh, check};
 use crate::backup_zone::BackupRequest;
+use crate::local_mesh::backup_choice::{Offer, Reach};
 use crate::local_mesh::backups::{self, LocalData};
 
 #[derive(Args, Debug)]
@@ -41,7 +43,16 @@ pub(super) async fn run(options: Create) -> anyhow::Result<()> {
     if let Some(file) = &options.mesh.config {
         let deployment = Box::pin(Deployment::connect(file)).await?;
         let back_up = |request| Box::pin(deployment.back_up(request));
-        return options.for_each_zone(deployment.zones(), back_up).await;
+        let Offer { to, zones } = options.for_each_zone(deployment.zones(), back_up).await?;
+        for name in zones {
+            let zone = deployment.own_zone(&name)?;
+            let running = deployment.services.backup_location(&deployment.world, zone)?;
+            if running.is_none_or(|it| it.url.trim_end_matches('/') != to.url.trim_end_matches('/'))
+            {
+                warn_of_later_changes(&to, &format!("a [[backup]] entry of zone {name} names it"));
+            }
+        }
+        return Ok(());
     }
     let dir = &options.mesh.data.path()?;
     ::store::embedded::check_format(dir)?;
@@ -50,7 +61,9 @@ pub(super) async fn run(options: Create) -> anyhow::Result<()> {
     ensure!(has_world || LocalMesh::find(dir).is_ok(), "{} holds no mesh", dir.display());
     if let Some(data) = LocalData::open_stopped(dir, options.mesh.services.as_deref())? {
         let zones = data.zone_names();
-        return options.for_each_zone(zones, |request| Box::pin(data.back_up(request))).await;
+        let offer = options.for_each_zone(zones, |request| Box::pin(data.back_up(request))).await?;
+        report(&offer.to, data.offer(&offer)?);
+        return Ok(());
     }
     // The world file of a running mesh may have been edited since it was loaded.
     let mut zones = Vec::new();
@@ -62,7 +75,30 @@ pub(super) async fn run(options: Create) -> anyhow::Result<()> {
     let post = |request: BackupRequest| async move {
         Box::pin(Control::open(dir)?.post::<Summary>("/backup", &request)).await
     };
-    options.for_each_zone(zones, post).await
+    let offer = options.for_each_zone(zones, post).await?;
+    let reach = Box::pin(Control::open(dir)?.post::<Reach>("/backup/destination", &offer)).await?;
+    report(&offer.to, reach);
+    Ok(())
+}
+
+fn report(to: &Location, reach: Reach) {
+    match reach {
+        Reach::Known => {}
+        Reach::Adopted => out::note(format_args!(
+            "hearth: the server had no backup destination, so from now on it backs up to {}, and \
+             needs access to it. A start with --no-backups ends that",
+            to.url
+        )),
+        Reach::Never => warn_of_later_changes(to, "the server has it as --backup-to"),
+    }
+}
+
+fn warn_of_later_changes(to: &Location, condition: &str) {
+    out::note(format_args!(
+        "warning: later erasures and deletions do not reach {} unless {condition}, so a restore \
+         from there undoes those that followed its last backup",
+        to.url
+    ));
 }
 
 impl Create {
@@ -71,7 +107,7 @@ impl Create {
         &self,
         mut zones: Vec<String>,
         back_up: impl Fn(BackupRequest) -> F,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Offer> {
         if let Some(zone) = &self.zone {
             ensure!(
                 zones.contains(zone),
@@ -103,6 +139,6 @@ impl Create {
             }
         }
         ensure!(failures.is_empty(), "{}", failures.join("; "));
-        Ok(())
+        Ok(Offer { to: self.to.clone(), zones: options.zones })
     }
 }

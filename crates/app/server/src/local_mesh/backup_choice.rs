@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use backup::Location;
 use serde::{Deserialize, Serialize};
+use topology::World;
 
 /// Its name dates from the periodic backups of 0.2.0, whose file is still valid.
 pub(super) const FILE: &str = "backup-schedule.json";
@@ -20,6 +21,46 @@ pub(super) struct Choice {
     pub(super) was_on_other_disk: bool,
     /// For each zone that this directory has backed up there, a time at which that worked.
     pub(super) last_success_ms: BTreeMap<String, u64>,
+}
+
+/// Whether the changes that follow a `hearth backup create` reach its place.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Reach {
+    /// It already was the destination.
+    Known,
+    /// It has become the destination.
+    Adopted,
+    Never,
+}
+
+/// The body of `POST /v1/backup/destination`, which follows a complete backup of some zones. The
+/// response is a [`Reach`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Offer {
+    pub(crate) to: Location,
+    pub(crate) zones: Vec<String>,
+}
+
+impl Offer {
+    /// Makes the place the destination of a directory that has made no choice, because a restore
+    /// from it would otherwise undo later erasures. It must have all zones, since one that was left
+    /// out may not be allowed there.
+    pub(super) fn apply(&self, data_dir: &Path, world: &World) -> anyhow::Result<Reach> {
+        if let Some(Choice { destination, .. }) = Choice::load(data_dir)? {
+            let is_same = destination.trim_end_matches('/') == self.to.url.trim_end_matches('/');
+            return Ok(if is_same { Reach::Known } else { Reach::Never });
+        }
+        if !world.zones.iter().all(|zone| self.zones.contains(&zone.name)) {
+            return Ok(Reach::Never);
+        }
+        self.choice().save(data_dir)?;
+        Ok(Reach::Adopted)
+    }
+
+    pub(super) fn choice(&self) -> Choice {
+        let times = self.zones.iter().map(|zone| (zone.clone(), tasks::clock::unix_ms()));
+        Choice { last_success_ms: times.collect(), ..Choice::of(Some(&self.to)) }
+    }
 }
 
 impl Choice {

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use topology::world::Zone;
 use topology::{Founding, World};
 
-use super::backup_choice::{self, Choice};
+use super::backup_choice::{self, Choice, Offer, Reach};
 use super::data::{Data, RESTORE_MARKER, create_private_dir};
 use super::external_files::ExternalFiles;
 use super::replica;
@@ -211,6 +211,14 @@ impl LocalData {
         let zone = Box::pin(self.prepare(to, zone, &settings, options)).await?;
         let warnings = std::mem::take(&mut request.options.warnings);
         request.execute(&zone, warnings, &settings).await
+    }
+
+    /// A copy never adopts a destination, because its original makes the later changes.
+    pub(crate) fn offer(&self, offer: &Offer) -> anyhow::Result<Reach> {
+        if self.is_snapshot && Choice::load(&self.dir)?.is_none() {
+            return Ok(Reach::Never);
+        }
+        offer.apply(&self.dir, &self.world)
     }
 
     /// Opens a zone for a backup, and describes this directory in its options.
@@ -432,6 +440,14 @@ fn continue_backups(dir: &Path, zones: &[(ZoneAccess, &Backup)]) -> anyhow::Resu
         Ok(None) | Err(_) => dir.join(URL_FILE).exists(),
     };
     let Some((_, newest)) = zones.last().filter(|_| had_backups) else { return Ok(()) };
+    if zones.iter().any(|(_, backup)| backup.url() != newest.url()) {
+        // One zone's place may be forbidden to another, so the operator must choose.
+        let removed = fs::remove_file(dir.join(backup_choice::FILE));
+        return match removed {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.context(backup_choice::FILE),
+        };
+    }
     Choice { destination: newest.url().to_owned(), ..Choice::default() }.save(dir)?;
     out::note(format_args!(
         "hearth: start the server as before. It then backs up to {}, and takes that destination \

@@ -18,6 +18,7 @@ use serde::Deserialize;
 use wire::{NodeId, RegionId};
 
 use super::LocalWorld;
+use super::backup_choice::{Offer, Reach};
 use super::console::NO_SIMULATED_FAILURES;
 use super::export::ExportRequest;
 use super::region::Region;
@@ -37,6 +38,7 @@ pub(super) fn router(mesh: Arc<LocalWorld>, console: Arc<Console>, token: String
         .route("/links/{a}/{b}/{verb}", post(change_link))
         .route("/doctor", post(doctor))
         .route("/backup", post(back_up))
+        .route("/backup/destination", post(offer_destination))
         .route("/encryption", post(encryption))
         .route("/export", post(export))
         .with_state((Arc::clone(&mesh), Arc::clone(&console)));
@@ -210,6 +212,13 @@ async fn back_up(
     let summary = Box::pin(super::backups::serve(&mesh.resources, request)).await;
     console.record_finished("backup", Some(zone), summary.is_ok());
     summary.map(Json).map_err(Problem::conflict)
+}
+
+async fn offer_destination(
+    State((mesh, _)): Shared,
+    Json(offer): Json<Offer>,
+) -> Result<Json<Reach>, Problem> {
+    mesh.offer_destination(&offer).map(Json).map_err(Problem::conflict)
 }
 
 async fn encryption(

@@ -1,5 +1,5 @@
-//! Gives a copy of a data directory its own id, so that a drill in it mirrors no erasure to the
-//! backups of its original.
+//! Gives a copy of a data directory its own id, which distinguishes its backup destinations from
+//! those of its original.
 
 use std::fs;
 use std::path::Path;

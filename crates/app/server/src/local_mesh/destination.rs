@@ -11,7 +11,7 @@ use tasks::clock::unix_ms;
 use topology::World;
 use topology::world::Zone;
 
-use super::backup_choice::Choice;
+use super::backup_choice::{Choice, Offer};
 use super::backups::{self, LocalData};
 use super::data::Data;
 use super::resources::Resources;
@@ -28,6 +28,9 @@ pub(super) struct BackupOptions {
     /// Make no backups, now or at later starts. A new server with --url needs this or --backup-to
     #[arg(long, overrides_with = "backup_to")]
     no_backups: bool,
+    /// Also make an incremental backup with an ID of its own at this interval, if anything has changed
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=604_800))]
+    pub(super) backup_every: Option<u64>,
 }
 
 impl BackupOptions {
@@ -85,6 +88,10 @@ pub(super) struct Destination {
 }
 
 impl Destination {
+    pub(super) fn adopted(offer: &Offer) -> Self {
+        Self { to: offer.to.clone(), choice: offer.choice(), is_known: true }
+    }
+
     /// For a store that has lost data. Refuses a superseded copy before it starts a new era, and a zone that has lost its whole
     /// database, whose next backup would be empty. A copy from before the first backup may still get
     /// its identity from the destination, and is left to [`Destination::attach`].

@@ -2,7 +2,7 @@
 //! and retried, and never stops the server.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use wire::client::http::BackupsResponse;
 use super::backup_choice::{Choice, FILE};
 use super::backups::{self, LocalData};
 use super::destination::{Destination, argument};
+use super::named_backups;
 use super::resources::Resources;
 use crate::backup_drills::Drills;
 
@@ -30,6 +31,9 @@ const DRILL_POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct RunningBackup {
     shared: Arc<Shared>,
     shippers: Vec<Shipper>,
+    /// The interval of `--backup-every`.
+    interval: Option<Duration>,
+    tasks: Tasks,
 }
 
 struct Shared {
@@ -39,34 +43,45 @@ struct Shared {
 }
 
 impl RunningBackup {
-    pub(super) fn new(destination: Destination, resources: &Arc<Resources>) -> Self {
+    pub(super) fn new(
+        destination: Destination,
+        resources: &Arc<Resources>,
+        interval: Option<Duration>,
+    ) -> Self {
         let Destination { to, choice, .. } = destination;
         for zone in &resources.world.zones {
             resources.update_backup_status(zone, |status| status.configured = true);
         }
         let shared = Shared { resources: Arc::clone(resources), to, choice: Mutex::new(choice) };
-        Self { shared: Arc::new(shared), shippers: Vec::new() }
+        Self { shared: Arc::new(shared), shippers: Vec::new(), interval, tasks: Tasks::new("up") }
     }
 
     pub(super) fn url(&self) -> &str {
         &self.shared.to.url
     }
 
-    /// The shippers outlive the tasks, until [`RunningBackup::finish`].
-    pub(super) fn start(&mut self, tasks: &Tasks) {
+    /// Does nothing if it is already running.
+    pub(super) fn start(&mut self) {
+        if !self.shippers.is_empty() {
+            return;
+        }
         self.start_shippers();
-        let resources = &self.shared.resources;
+        let (resources, tasks) = (&self.shared.resources, &self.tasks);
+        if let Some(interval) = self.interval {
+            let backups =
+                named_backups::run(Arc::clone(resources), self.shared.to.clone(), interval);
+            tasks.spawn_until_stop("named backups", backups);
+        }
         for (zone, shipper) in resources.world.zones.iter().zip(&self.shippers) {
             let source = ZoneSource { shared: Arc::clone(&self.shared), zone: zone.clone() };
             tasks.spawn_until_stop("backup status", source.publish(shipper.status()));
-            let home = resources.data_dir.join(resources.world.region_name(zone.regions[0]));
             let drills = Drills {
                 store: resources.store.store(zone.regions[0]),
                 zone: zone.clone(),
                 from: self.shared.to.clone(),
                 mesh: ["--data".into(), resources.data_dir.clone().into()],
                 node: None,
-                parent: home.join("services"),
+                parent: drill_parent(resources, zone),
                 can_restore: true,
             };
             tasks.spawn_until_stop("drills", drills.run());
@@ -86,7 +101,8 @@ impl RunningBackup {
         if self.shippers.is_empty() && !self.shared.choice.lock().last_success_ms.is_empty() {
             self.start_shippers();
         }
-        let Self { shared, shippers } = self;
+        let Self { shared, shippers, tasks, .. } = self;
+        tasks.begin_stop();
         let stops = join_all(shippers.into_iter().map(|it| Box::pin(it.stop())));
         let outcomes = tokio::time::timeout(STOP_TIMEOUT, stops).await;
         let outcome = outcomes.context("the destination is too slow");
@@ -100,6 +116,11 @@ impl RunningBackup {
             )
         })
     }
+}
+
+/// Returns the directory below which a zone is drilled.
+pub(super) fn drill_parent(resources: &Resources, zone: &Zone) -> PathBuf {
+    resources.data_dir.join(resources.world.region_name(zone.regions[0])).join("services")
 }
 
 impl Shared {

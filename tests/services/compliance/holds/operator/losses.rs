@@ -33,7 +33,7 @@ struct Change {
     acked_ms: u64,
 }
 
-/// What a restore must show.
+/// The changes that a restore must show.
 #[derive(Clone, Copy, Debug)]
 struct Promise {
     /// Everything that was acknowledged before this time has reached the destination.
