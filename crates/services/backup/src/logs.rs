@@ -176,14 +176,14 @@ impl Replay<'_> {
 
 /// Appends and projects all frames, and then writes the marks and leases. Leaving the projection to
 /// takeovers would let a moved conversation be served before its previous shard has caught up.
-/// The inventory follows the frames of the tail.
+/// The inventory follows the frames of the tail. Returns whether those attest a purge.
 pub(crate) async fn replay(
     zone: &ZoneAccess,
     unlocked: &Arc<dyn Store>,
     backup: &Backup,
     shards: &[ShardState],
     inventory: &mut Inventory<'_>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     let logs = shards.iter().map(|it| (it.shard, (it, it.first, Vec::new()))).collect();
     let mut replay = Replay { zone, unlocked, logs };
     let mut pages = backup.read(|manifest| &manifest.logs);
@@ -193,6 +193,7 @@ pub(crate) async fn replay(
     for state in shards {
         Box::pin(replay.flush(state.shard)).await?;
     }
+    let mut has_purge = false;
     if let Some(tail) = &backup.tail {
         let (stream, _) = backup.manifest().log_start();
         let mut reader =
@@ -201,18 +202,28 @@ pub(crate) async fn replay(
             // The tail has no damaged shipment whose frames are needed, as the check below confirms.
             for page in entry.map(|shipment| shipment.pages).unwrap_or_default() {
                 let frames = page.frames.into_iter().map(|(_, at, frame)| (at, frame)).collect();
-                inventory.apply_frames(&Box::pin(replay.add((page.shard, frames))).await?).await?;
+                let frames = Box::pin(replay.add((page.shard, frames))).await?;
+                has_purge |= attest_purge(&frames);
+                inventory.apply_frames(&frames).await?;
             }
         }
         for state in shards {
-            inventory.apply_frames(&Box::pin(replay.flush(state.shard)).await?).await?;
+            let frames = Box::pin(replay.flush(state.shard)).await?;
+            has_purge |= attest_purge(&frames);
+            inventory.apply_frames(&frames).await?;
         }
     }
     for (shard, (state, next, _)) in &replay.logs {
         ensure!(*next >= state.end.slot, "the backup lacks frame {} of shard {shard}", next.0);
     }
     let used = stream::iter(shards.iter().filter(|state| state.lease.epoch.0 > 0));
-    used.map(|state| settle(zone, state)).buffered(CONCURRENT_SHARDS_MAX).try_collect().await
+    let settled = used.map(|state| settle(zone, state)).buffered(CONCURRENT_SHARDS_MAX);
+    settled.try_collect::<()>().await.map(|()| has_purge)
+}
+
+fn attest_purge(frames: &[LogFrame]) -> bool {
+    let changes = frames.iter().flat_map(|frame| &frame.changes);
+    changes.filter_map(|change| change.event.stored()).any(compliance::is_attested)
 }
 
 /// Leaves a shard as if its owner had released it and every region had caught up.

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail, ensure};
+use compliance::upkeep::{Marks, PURGE_UNDONE};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use tasks::clock::unix_ms;
 use wire::Durability;
 
 use crate::decisions::{Later, Skip};
@@ -12,7 +14,7 @@ use crate::inventory::Inventory;
 use crate::manifest::{Backup, State};
 use crate::options::RestoreOptions;
 use crate::status::{self, Phase};
-use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess};
+use crate::zone::{CONCURRENT_SHARDS_MAX, ZoneAccess, retry};
 use crate::{files, fork, logs, rows};
 
 /// For each restored zone, the numbers of the later decisions that its nodes will repeat.
@@ -134,7 +136,11 @@ async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Resu
     let has_hashed_keys = Box::pin(rows::import(zone, backup)).await?;
     let mut inventory = Box::pin(Inventory::of(backup, &zone.zone)).await?;
     let earlier = inventory.keys();
-    Box::pin(logs::replay(zone, &unlocked, backup, &state.shards, &mut inventory)).await?;
+    if Box::pin(logs::replay(zone, &unlocked, backup, &state.shards, &mut inventory)).await? {
+        // The backup and the frames before that purge have what it removed.
+        let marks = Marks { store: &*zone.raw, zone: &zone.zone };
+        retry(|| marks.set_time(PURGE_UNDONE, unix_ms() / 1_000)).await?;
+    }
     Box::pin(files::restore(backup, &zone.places, &inventory, &earlier)).await?;
     status::record_origin(zone, backup).await?;
     let revision = compliance::cold::revision(&zone.raw, &zone.zone);

@@ -52,6 +52,7 @@ pub(crate) use self::grace::{Grace, JOB as GRACE_JOB};
 pub(crate) use self::ledger::ledger_key;
 pub(crate) use self::mentions::LateMentions;
 pub use self::operator::parse_time;
+pub use self::records::is_attested;
 use self::records::{Attested, Record, Records};
 pub(crate) use self::restore::{check_ledgers, maintain_ledgers, requeue_lost, withhold};
 pub(crate) use self::runner::JOB;

@@ -18,6 +18,8 @@ pub(crate) use self::id::{ErasureId, not_found};
 use crate::Shared;
 
 pub(crate) const BUCKET_PREFIX: &str = "bucket/";
+/// Starts the name of each table of permanent records.
+pub(crate) const RECORDS: &str = "erasures/";
 
 /// Everything that is needed to repeat an erasure.
 #[derive(Clone, Serialize, Deserialize)]
@@ -239,7 +241,7 @@ pub async fn is_tenant_erased(
 
 /// Returns the name of the table that holds an erasure's record.
 pub(crate) fn table_name(id: &ErasureId) -> String {
-    format!("erasures/{}", id.partition(2))
+    format!("{RECORDS}{}", id.partition(2))
 }
 
 fn bucket_key(id: &ErasureId) -> String {

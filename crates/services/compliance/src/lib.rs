@@ -50,7 +50,7 @@ use topology::world::Zone;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId};
 
-pub use crate::erasure::{parse_time, stored_lists};
+pub use crate::erasure::{is_attested, parse_time, stored_lists};
 pub use crate::erasure_queue::is_tenant_erased;
 use crate::jobs::{Job, JobConsumer};
 pub use crate::verify::{VerifyError, verify};

@@ -18,6 +18,8 @@ pub const PURGE_COMPACTED: &str = "purge-compacted";
 pub const PURGE_SETTLED: &str = "purge-settled";
 /// The time at which the last complete purge started.
 pub const LAST_PURGE: &str = "last-purge";
+/// The time at which a restore brought back data whose purge is attested.
+pub const PURGE_UNDONE: &str = "purge-undone";
 /// The time at which the last complete repair started.
 pub const LAST_REPAIR: &str = "last-repair";
 /// The time at which the leading `hearth upkeep` was last running.

@@ -81,6 +81,43 @@ async fn a_restore_keeps_later_edits_names_settings_and_the_bans_and_blocks_of_u
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: compliance"]
+async fn a_restore_that_replays_an_attested_purge_is_purged_again() {
+    let destination = tempfile::tempdir().unwrap();
+    let (url, folder) = (destination.path().to_str().unwrap(), destination.path().join("eu"));
+    let mut mesh = Mesh::for_load_with("one-region", &["--backup-to", url]);
+    let [ann, bob, admin, _] = people(&mesh);
+    let latest = || async { fs::read_to_string(folder.join("latest")).ok() };
+    let first = eventually("the first backup", latest).await;
+    let group = bob.group(&["ann"]).await;
+    ann.send(&group, "zq-erased").await;
+    bob.send(&group, "zq-control").await;
+    let erasure = admin.start_job("erasure", json!({"user_id": "ann"})).await;
+    admin.until_job(&erasure, "hidden").await;
+    mesh.purge("eu");
+    mesh.stop();
+    // The server is lost before the full backup that follows a purge.
+    for backup in fs::read_dir(folder.join("backups")).unwrap().map(Result::unwrap) {
+        if backup.file_name() != *first {
+            fs::remove_dir_all(backup.path()).unwrap();
+        }
+    }
+    fs::write(folder.join("latest"), first).unwrap();
+    fs::remove_dir_all(mesh.dir()).unwrap();
+    mesh.run_ok(&["backup", "restore", "--from", url]);
+    markers::assert_present(mesh.dir(), &["zq-erased"]);
+
+    mesh.start();
+    admin.until_job(&erasure, "purged").await;
+    eventually("the purge", || async {
+        markers::find(mesh.dir(), &["zq-erased"]).is_empty().then_some(())
+    })
+    .await;
+    mesh.stop();
+    markers::assert_absent(mesh.dir(), &["zq-erased"], "zq-control");
+}
+
 async fn inbox(user: &User) -> Vec<String> {
     let entries = user.get("/v1/inbox").await["conversations"].take();
     let ids = entries.as_array().unwrap().iter().map(|it| it["conversation_id"].as_str().unwrap());

@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use service::journal::{EntryId, Journal};
 use service::{ServiceContext, Table, audit};
+use wire::change::Stored;
 use wire::command::Refusal;
 use wire::{ConversationId, RegionId, TenantId, UserId};
 
 use crate::Shared;
-use crate::erasure_queue::{Buckets, Counts, ErasureId, Request, not_found, table_name};
+use crate::erasure_queue::{Buckets, Counts, ErasureId, RECORDS, Request, not_found, table_name};
 use crate::holds::Coverage;
 
 pub(super) const INDEX: &str = "erasure-index";
@@ -67,6 +68,14 @@ impl Record {
             self.purged_ms = self.attestations.iter().map(|it| it.purged_ms).max();
         }
     }
+}
+
+/// Returns whether a write is the record of an erasure whose purge a region has attested.
+#[must_use]
+pub fn is_attested(write: &Stored) -> bool {
+    let value = write.value.as_ref().filter(|_| write.table.starts_with(RECORDS));
+    let record = value.and_then(|value| serde_json::from_slice::<Record>(value).ok());
+    record.is_some_and(|record| !record.attestations.is_empty())
 }
 
 /// An entry of the journal.

@@ -20,7 +20,7 @@ use wire::Position;
 use super::run::Run;
 use super::{call_in, compaction, last_success, tenants};
 use crate::Shared;
-use crate::upkeep::{Marks, PURGE_COMPACTED};
+use crate::upkeep::{Marks, PURGE_COMPACTED, PURGE_UNDONE};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(60);
@@ -106,10 +106,14 @@ impl Job for Schedule {
         let interval_ms = zone.purge_within.as_millis() as u64 / 2;
         match *last_ms {
             None => {
-                *last_ms = match status(shared, zone).await.last_ms {
-                    None => Some(save(shared, zone, unix_ms()).await),
-                    saved => saved,
-                };
+                *last_ms = status(shared, zone).await.last_ms;
+                if last_ms.is_none() {
+                    // A restore leaves the folder empty.
+                    let marks = Marks { store: &*shared.context.store, zone };
+                    let Ok(undone) = marks.time(PURGE_UNDONE).await else { return Next::Retry };
+                    let start_ms = if undone.is_some() { 0 } else { unix_ms() };
+                    *last_ms = Some(save(shared, zone, start_ms).await);
+                }
             }
             Some(previous_ms) if is_due(previous_ms, unix_ms(), interval_ms) => {
                 let Some(purged_ms) = Box::pin(purge(shared, zone, interval_ms)).await else {
