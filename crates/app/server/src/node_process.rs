@@ -421,9 +421,8 @@ impl Process {
             shared.tasks.spawn_until_stop("last backup", last_backup);
             let clock = compliance::clock::follow(store.clone(), zone.clone());
             shared.tasks.spawn_until_stop("clock", clock);
-            shared
-                .tasks
-                .spawn_until_stop("last repair", upkeep::watch(store.clone(), zone.clone()));
+            let upkeep = upkeep::watch(connection.clone(), store.clone(), zone.clone());
+            shared.tasks.spawn_until_stop("upkeep", upkeep);
         }
         let datacenters = outages::watch_store(
             connection.clone(),

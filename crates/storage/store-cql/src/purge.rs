@@ -148,6 +148,10 @@ fn commands(options: &ScyllaOptions, request: &Purge, is_scylladb: bool) -> Vec<
     lines.extend([
         "# On every server: rewrite the files.".to_owned(),
         format!("nodetool flush {z}"),
+    ]);
+    // Cassandra keeps the rows of ranges that a server has given to a new one.
+    lines.extend((!is_scylladb).then(|| format!("nodetool cleanup {z}")));
+    lines.extend([
         format!("nodetool compact {options}{z}"),
         "# Once, even after a failure: restore the settings.".to_owned(),
     ]);

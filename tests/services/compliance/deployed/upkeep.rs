@@ -88,9 +88,12 @@ async fn upkeep_purges_without_a_restart_and_attests_only_what_it_has_done() {
     let table = format!("{}z_1.row_by_bucket", deployment.prefix);
     let claim = "gc_grace_seconds = 5 AND comment = 'purging until 1'";
     deployment.cluster.execute(&format!("ALTER TABLE {table} WITH {claim}"));
+    let is_restored = || run(&deployment, &["admin", "schema", "check"]).contains("check passed");
+    assert!(!is_restored() || core.log_tail().contains("after an interrupted purge"));
+    let restored = || std::future::ready(is_restored().then_some(()));
+    eventually_within(TIMEOUT, "the core to restore the table", restored).await;
     fs::remove_file(dir.join("failing")).unwrap();
     let _agent = start_agent(&deployment, dir);
-    until_logged(dir, "after an interrupted purge").await;
     until_logged(dir, "purged the zone").await;
     markers::assert_absent(files, &[TEXT, USER], ADMIN);
     let is_purged =

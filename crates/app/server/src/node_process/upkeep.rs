@@ -7,6 +7,7 @@ use compliance::upkeep::{LAST_PURGE, LAST_REPAIR, LEADER_SEEN, Marks, server_see
 use control_api::out::pluralize;
 use store::{Store, StoreError};
 use store_cql::Scylla;
+use store_cql::schema::SchemaError;
 use topology::world::Zone;
 
 use crate::doctor::Check;
@@ -21,14 +22,30 @@ const AGENT_HINT: &str =
     "run `hearth upkeep` for every database server, and read its log (docs/guides/database.md)";
 const PURGE_HINT: &str = "see docs/runbooks/purge-overdue.md";
 
-/// Keeps the metric current. Never returns.
-pub(super) async fn watch(store: Arc<dyn Store>, zone: Zone) {
+/// Keeps the metric current, and cleans up after a purge whose agents have all stopped. Never returns.
+pub(super) async fn watch(cluster: Scylla, store: Arc<dyn Store>, zone: Zone) {
     loop {
+        if let Err(error) = Box::pin(restore_abandoned(&cluster, &zone)).await {
+            tracing::debug!(%error, zone = zone.name, "failed to check the tables for a purge");
+        }
         if let Err(error) = publish(Marks { store: &*store, zone: &zone }).await {
             tracing::debug!(%error, zone = zone.name, "failed to read the time of the last repair");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// With a lowered grace period, tombstones would expire before the next repair.
+async fn restore_abandoned(cluster: &Scylla, zone: &Zone) -> Result<(), SchemaError> {
+    let schema = cluster.schema();
+    let servers = schema.servers(zone.id).await?;
+    let Some(server) = servers.iter().find(|it| it.is_up()) else { return Ok(()) };
+    let graces = schema.graces(zone.id, server).await?;
+    if graces.iter().any(|grace| grace.is_abandoned()) {
+        tracing::warn!(zone = zone.name, "restoring the tables after an interrupted purge");
+        schema.restore_graces(zone.id).await?;
+    }
+    Ok(())
 }
 
 async fn publish(marks: Marks<'_>) -> Result<(), StoreError> {

@@ -98,6 +98,8 @@ impl Tools {
             let line = format!("nodetool compact --consider-only-existing-data true {keyspace}");
             return self.run(&line).await.map(drop);
         }
+        // A server keeps the rows of ranges that it has given to a new one, and gets no tombstones for them.
+        self.run(&format!("nodetool cleanup {keyspace}")).await?;
         let before = self.reduced_compactions().await?;
         self.run(&format!("nodetool compact {keyspace}")).await?;
         ensure!(
@@ -156,6 +158,8 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let branches = stats.replace("$REDUCED", reduced) + &format!("*Caches) echo {saved};;");
             let error = scripted(&dir, &branches).compact("z").await.err().map(|it| it.to_string());
+            let calls = std::fs::read_to_string(dir.path().join("calls")).unwrap();
+            assert!(calls.starts_with("nodetool flush z\nnodetool cleanup z\n"), "{calls}");
             assert_eq!(error.is_some(), problem.is_some(), "{error:?}");
             assert!(error.unwrap_or_default().contains(problem.unwrap_or_default()));
         }

@@ -126,6 +126,10 @@ impl<'a> Run<'a> {
             return None;
         }
         let (shared, marks, id) = (self.shared, self.marks(), self.started_ms);
+        // Such a zone has no table for the run, and each of its former tenants was purged first.
+        if self.tenants.is_empty() {
+            self.record(id).await;
+        }
         let save = || async move {
             uncompacted::save(shared, marks.zone.id, id, hidden).await?;
             compaction::request(marks, id).await.map(Some)
