@@ -333,7 +333,7 @@ fn is_entry_key(key: &str) -> bool {
 /// Returns the repository from which a backup was copied, because later erasures and restores are
 /// recorded there. It must still have the backup, since another mesh may have reused the URL.
 async fn original(zone: &ZoneAccess, backup: &Backup) -> Option<Repository> {
-    let location = backup.copied_from()?.parse::<Location>().ok()?;
+    let location = Location::of_url(backup.copied_from()?).ok()?;
     let found = location.open(&zone.kms.egress, zone.zone.id).await.ok()?;
     let original = found.into_iter().find(|it| it.zone == backup.repository.zone)?;
     let size = original.size(&manifest::key(&backup.chain[0].id)).await.ok()?;

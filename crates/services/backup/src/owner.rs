@@ -137,6 +137,29 @@ async fn check_move(
     Ok(())
 }
 
+/// Fails if the owner has shipped changes since this zone was restored. Only the operator may give
+/// those up, because they can include deletions.
+pub(crate) async fn ensure_owner_has_ended(
+    zone: &ZoneAccess,
+    repository: &Repository,
+) -> anyhow::Result<()> {
+    let Some(stream) = Stream::all(repository).await?.pop() else { return Ok(()) };
+    let Some(first) = status::first_unseen(zone, stream).await? else { return Ok(()) };
+    if is_owner(zone, repository).await? {
+        return Ok(());
+    }
+    let mut reader = log::Reader::open(repository, stream, first..u64::MAX).await?;
+    while let Some(entry) = reader.next().await? {
+        ensure!(
+            entry.is_ok_and(|shipment| shipment.pages.is_empty()),
+            "the old server went on after this one was restored, and {} has its later changes. \
+             Stop both and restore again, or give those changes up with `hearth backup create`",
+            repository.describe("")
+        );
+    }
+    Ok(())
+}
+
 /// Returns whether the zone was restored from a backup and all shipments that follow it.
 async fn is_restored_whole(
     zone: &ZoneAccess,

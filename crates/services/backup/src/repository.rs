@@ -49,6 +49,11 @@ impl FromStr for Location {
                 let escaped = text.replace('?', "%3F").replace('#', "%23");
                 let decoded = Url::parse(&escaped).ok().and_then(|url| url.to_file_path().ok());
                 ensure!(decoded.is_some() || path == text, "expected file:///DIRECTORY");
+                let is_mistyped = |start: &&str| path == text && text.starts_with(*start);
+                if let Some(start) = ["s3:", "gs:", "az:", "file:"].into_iter().find(is_mistyped) {
+                    bail!("expected two slashes after `{start}`");
+                }
+                ensure!(!text.starts_with('~'), "no shell has expanded `~`: give the full path");
                 let path = decoded.unwrap_or_else(|| path.into());
                 format!("file://{}", std::path::absolute(path)?.display())
             }
@@ -81,6 +86,11 @@ impl Drop for NewFolders {
 }
 
 impl Location {
+    /// Parses a [`Location::url`], in which the path of a folder is not escaped.
+    pub(crate) fn of_url(url: &str) -> anyhow::Result<Self> {
+        url.strip_prefix("file://").unwrap_or(url).parse()
+    }
+
     /// Returns the folders that [`Location::create`] would create, so that a refused backup or a
     /// check leaves none behind.
     pub fn new_folders(&self, zone: &Zone) -> NewFolders {

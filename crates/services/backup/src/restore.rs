@@ -125,6 +125,7 @@ async fn check_empty(
 }
 
 async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Result<()> {
+    Box::pin(status::record_origin(zone, backup)).await?;
     if let Some(record) = state.key_record {
         // This is refused if an earlier attempt has written it.
         zone.raw.swap_key_record(zone.zone.id, None, record).await?;
@@ -142,7 +143,6 @@ async fn write(zone: &ZoneAccess, backup: &Backup, state: State) -> anyhow::Resu
         retry(|| marks.set_time(PURGE_UNDONE, unix_ms() / 1_000)).await?;
     }
     Box::pin(files::restore(backup, &zone.places, &inventory, &earlier)).await?;
-    status::record_origin(zone, backup).await?;
     let revision = compliance::cold::revision(&zone.raw, &zone.zone);
     revision.raise_to(backup.manifest().cold_revision).await?;
     if has_hashed_keys {

@@ -90,7 +90,7 @@ pub async fn compare(
     copy: u64,
 ) -> anyhow::Result<Comparison> {
     let location = url.strip_suffix(&format!("/{}/", zone.zone.name)).unwrap_or(url);
-    let root = location.parse::<Location>()?.root(&zone.kms.egress, zone.zone.id).await?;
+    let root = Location::of_url(location)?.root(&zone.kms.egress, zone.zone.id).await?;
     let repository = root.of_zone(&zone.zone.name);
     let Some(owner) = repository.claim().await?.map(|claim| claim.owner) else {
         anyhow::bail!("it has no owner, so it may have been emptied or unmounted");

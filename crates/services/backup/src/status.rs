@@ -12,6 +12,7 @@ use tasks::clock::unix_time;
 use topology::world::Zone;
 use wire::{Epoch, Position, Slot};
 
+use crate::log::Stream;
 use crate::manifest::Backup;
 use crate::segment::checksum;
 use crate::zone::{ZoneAccess, retry};
@@ -168,11 +169,26 @@ pub(crate) async fn origin(zone: &ZoneAccess, id: &str) -> Result<Option<Origin>
     Ok((at.slot.0 > 0).then_some(Origin { was_stopped: at.epoch.0 > 0, next_shipment: at.slot.0 }))
 }
 
-pub(crate) async fn record_origin(zone: &ZoneAccess, backup: &Backup) -> Result<(), StoreError> {
+pub(crate) async fn record_origin(zone: &ZoneAccess, backup: &Backup) -> anyhow::Result<()> {
+    if let Some(stream) = Stream::all(&backup.repository).await?.pop() {
+        let slot = Slot(stream.last_number(&backup.repository).await? + 1);
+        let at = Position { epoch: Epoch(0), slot };
+        write(&*zone.raw, &zone.zone, &stream.directory(), at).await?;
+    }
     let manifest = backup.manifest();
     let next = backup.tail.as_ref().map_or(manifest.log_start().1, |tail| tail.numbers.end);
     let at = Position { epoch: Epoch(manifest.was_stopped.into()), slot: Slot(next) };
-    write(&*zone.raw, &zone.zone, &format!("{}-restored", manifest.id), at).await
+    Ok(write(&*zone.raw, &zone.zone, &format!("{}-restored", manifest.id), at).await?)
+}
+
+/// Returns the first shipment of a stream that did not exist yet when the zone was restored, if that
+/// stream was the newest one then.
+pub(crate) async fn first_unseen(
+    zone: &ZoneAccess,
+    stream: Stream,
+) -> Result<Option<u64>, StoreError> {
+    let at = read(&*zone.raw, &zone.zone, &stream.directory()).await?;
+    Ok(Some(at.slot.0).filter(|number| *number > 0))
 }
 
 /// Returns whether a restore has begun to write to the zone.

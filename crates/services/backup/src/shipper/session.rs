@@ -65,6 +65,7 @@ impl Session {
         is_alone: bool,
     ) -> anyhow::Result<Self> {
         let Opened { zone, repository, options } = &opened;
+        Box::pin(owner::ensure_owner_has_ended(zone, repository)).await?;
         let identity = Box::pin(create::take_destination(zone, repository, options)).await?;
         let stream = Stream::new(identity, zone.era().await?);
         let End { number, shipment } = stream.end(repository).await?;

@@ -441,6 +441,32 @@ async fn a_copy_takes_the_destination_over_unless_it_is_older_or_its_original_ru
 }
 
 #[tokio::test]
+async fn a_restored_copy_does_not_take_over_by_itself_if_the_original_went_on() {
+    let (site, mut session) = Site::shipping().await;
+    let early = site.restored_whole().await;
+    site.send(SHARD, 3).await;
+    ship(&mut session).await;
+    let late = site.restored_whole().await;
+    Box::pin(session.ship(true)).await.unwrap();
+    let open = async |copy: &Site| {
+        let opened = Fixed::of(&copy.zone, &site.repository).opened();
+        let session = Box::pin(Session::open(opened, Settings::new(), 2, true)).await;
+        session.err().map(|error| error.to_string())
+    };
+    assert!(open(&early).await.unwrap().contains("went on"));
+    assert_eq!(open(&late).await, None);
+}
+
+#[test]
+fn a_mistyped_destination_is_not_taken_for_a_folder() {
+    for text in ["s3:/bucket", "s3:bucket", "file:/backups", "~/backups"] {
+        assert!(text.parse::<Location>().is_err(), "{text}");
+    }
+    let url = "/a%20b".parse::<Location>().unwrap().url;
+    assert_eq!(Location::of_url(&url).unwrap().url, "file:///a%20b");
+}
+
+#[tokio::test]
 async fn a_stop_returns_only_when_everything_can_be_restored() {
     let site = Site::used().await;
     let start = || Shipper::start("global", Arc::new(site.source()), None);
