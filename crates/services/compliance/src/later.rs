@@ -15,7 +15,7 @@ use wire::change::{
     Change, Event, MembersChanged, MlsAction, RestrictionKind, Role, Setting, Stored, UserEvent,
 };
 use wire::service::LateJoin;
-use wire::{ConversationKind, Epoch, Era, UserId};
+use wire::{ConversationKind, Epoch, Era, InviteKey, UserId};
 
 use crate::erasure::{self, Scheduled};
 use crate::erasure_queue::{BUCKET_PREFIX, ErasureId, Job};
@@ -88,8 +88,17 @@ fn kinds_of_members(changed: &MembersChanged) -> Vec<&'static str> {
     let has_roles =
         !changed.roles.is_empty() || changed.added.iter().any(|(_, role)| *role == Role::Owner);
     let removes = !changed.removed.is_empty() && restriction.is_none() && !changed.by.is_erased();
-    let kinds = [has_roles.then_some("role_changes"), restriction, removes.then_some("removals")];
+    let spent = spent_link(changed).map(|_| "invite_revocations");
+    let kinds =
+        [spent, has_roles.then_some("role_changes"), restriction, removes.then_some("removals")];
     kinds.into_iter().flatten().collect()
+}
+
+/// Returns the link whose last use a join was. It must not admit anyone after a restore.
+#[must_use]
+pub fn spent_link(changed: &MembersChanged) -> Option<InviteKey> {
+    let invite = changed.invite.as_ref()?;
+    invite.max_uses.is_some_and(|max| invite.uses >= max).then_some(invite.key)
 }
 
 /// Returns whether a later setting is carried forward. A pin belongs to a move, which is not.

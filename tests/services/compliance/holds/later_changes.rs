@@ -25,8 +25,11 @@ async fn a_restore_keeps_later_edits_names_settings_and_the_bans_and_blocks_of_u
         (ann.group(&[]).await, User::with_roles(&mesh, "demo", "root", &["tenant_admin"]));
     let auto_join = json!({"join_policy": "open", "auto_join": true});
     root.request_ok("PATCH", &format!("/v1/groups/{lobby}"), auto_join).await;
+    let once = ann.request_ok("POST", &format!("{settings}/invites"), json!({"max_uses": 1})).await;
+    let once = once["code"].as_str().unwrap();
     let backups = Backups::of(&mesh);
 
+    root.join(once).await;
     ann.request_ok("PATCH", &open, json!({"join_policy": "invite"})).await;
     ann.edit(&group, seq, "zq-draft").await;
     ann.edit(&group, seq, "zq-harmless").await;
@@ -56,6 +59,7 @@ async fn a_restore_keeps_later_edits_names_settings_and_the_bans_and_blocks_of_u
     mesh.start();
     assert_eq!(troll.join(&link).await, "forbidden");
     assert_eq!(guest.join(&link).await, refusal);
+    assert_eq!(new.join(once).await, "not_found");
     assert_eq!(new.get("/v1/blocks").await["user_ids"], json!(["zq-troll"]));
     assert_eq!(new.try_send(&lobby).await, "not_a_member");
     let history = ann.get(&format!("/v1/conversations/{group}/messages")).await["messages"].take();

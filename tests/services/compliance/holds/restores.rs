@@ -54,7 +54,8 @@ async fn a_restored_hold_does_not_copy_a_user_who_was_erased_before_it() {
     let seq = scenario.user.send(&group, "draft").await;
     let backups = Backups::of(&mesh);
     scenario.user.edit(&group, seq, MARKERS[0]).await;
-    let erasure = scenario.erase().await;
+    let erasure = request(&officer, json!({"user_id": USER})).await;
+    until_state(&officer, &erasure, "hidden").await;
     let hold = officer.start_job("legal_hold", json!({"name": "books", "tenant": true})).await;
     officer.until_job(&hold, "active").await;
 
@@ -211,8 +212,11 @@ async fn skipped_decisions_stay_skipped_in_a_second_restore() {
     bob.unsend(&group, early).await;
     let erasure = request(&admin, json!({"user_id": "ann"})).await;
     bob.unsend(&group, late).await;
-    officer.delete(&hold).await;
     until_state(&admin, &erasure, "hidden").await;
+    // The release deletes the hold's objects, which a running backup would have shipped.
+    copy_of(&officer, &hold).await;
+    backups.add(&mesh);
+    officer.delete(&hold).await;
 
     backups.restore(&mut mesh, "eu");
     mesh.start();

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use compliance::decisions::Reopened;
 use compliance::{later, ledger_mirror};
 use service::decisions::Entry;
 use service::{legal_holds, revocations, suspensions};
@@ -51,8 +52,8 @@ pub(super) struct Pending {
 
 impl Pending {
     /// No node repeats the erasures of a tenant that was added after the restored point. It may be
-    /// added again, so it keeps its revocations. Holds and suspensions have user IDs, and are
-    /// kept only if it has no erasure.
+    /// added again, so it keeps its revocations, its holds unless it was erased, and its suspensions,
+    /// which have user IDs, unless anything was.
     pub(super) fn drop_unknown_tenants(
         &mut self,
         world: &World,
@@ -60,14 +61,16 @@ impl Pending {
     ) {
         self.creator.take_if(|(tenant, _)| world.tenancy(tenant).is_none());
         self.writes.retain(|_, Write { stored: Stored { tenant, table, .. }, .. }| {
-            let has_erasure = || {
-                let directory = format!("{}/", ledger_mirror::entries(tenant));
-                erasures.keys().any(|key| key.starts_with(&directory))
-            };
-            world.tenancy(tenant).is_some()
-                || table.starts_with(revocations::INDEX)
-                || ([legal_holds::TABLE, suspensions::TABLE].iter().any(|it| table.starts_with(it))
-                    && !has_erasure())
+            if world.tenancy(tenant).is_some() || table.starts_with(revocations::INDEX) {
+                return true;
+            }
+            let directory = format!("{}/", ledger_mirror::entries(tenant));
+            let entries = erasures.iter().filter(|(key, _)| key.starts_with(&directory));
+            let mut erased = entries.filter_map(|(_, entry)| Reopened::parse(entry));
+            if table.starts_with(legal_holds::TABLE) {
+                return !erased.any(|erasure| erasure.is_of_tenant());
+            }
+            *table == suspensions::TABLE && erased.next().is_none()
         });
     }
 }

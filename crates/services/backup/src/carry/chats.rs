@@ -113,6 +113,9 @@ impl Step<'_, '_> {
     }
 
     async fn change_members(&mut self, changed: MembersChanged) -> anyhow::Result<Effect> {
+        if let Some(key) = later::spent_link(&changed) {
+            return self.administer(&changed.by, Administration::RevokeInvite(key)).await;
+        }
         let MembersChanged { by, added, mut removed, mut roles, restriction, .. } = changed;
         if let Some(restriction) = restriction {
             // It has the successor of an owner whom the application has banned.

@@ -28,8 +28,8 @@ pub(super) enum Rule {
 
 /// The exceptions, by the start of a table's name, or of a key in a user's stream.
 const RULES: [(Rule, &[&str]); 4] = [
-    (Rule::Content, &["accounts/users/", "accounts/names/", "reports", "evidence"]),
-    (Rule::Deletions, &["takeouts", "hooks/dead/", wire::mqtt::SESSION_PREFIX]),
+    (Rule::Content, &["accounts/users/", "reports", "evidence"]),
+    (Rule::Deletions, &["accounts/names/", "takeouts", "hooks/dead/", wire::mqtt::SESSION_PREFIX]),
     (
         Rule::Progress,
         &[
