@@ -1,7 +1,7 @@
 //! The jumps of a zone's wall clock, by which a period keeps its length when a wrong clock is corrected.
 //!
 //! A jump back is an error or its correction. A gap, which is a jump forward, can also be a downtime. A
-//! gap and a jump back of the same size enclose the dates of a wrong clock. Where a jump has no such
+//! gap and a jump back of the same size enclose the dates of a wrong clock. If a jump has no such
 //! match, the times are in doubt, so a *grant* ends at the earlier one and a *sanction* at the later.
 
 #[cfg(test)]

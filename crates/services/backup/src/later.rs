@@ -135,7 +135,7 @@ impl Backup {
             }
         }
         backups.retain(|(_, state)| has_later_frames(state, &ends));
-        // The lengths of the logs order the backups without a clock. Of equal ones, the first has the frames.
+        // The lengths of the logs order the backups without a clock. In a tie, the first has the frames.
         let length = |state: &State| state.shards.iter().map(|it| it.end.slot.0).sum::<u64>();
         backups.sort_by_key(|(it, state)| {
             (it.log_start(), length(state), it.logs.is_empty(), it.created_ms)
