@@ -24,7 +24,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 use wire::command::Refusal;
 use wire::service::CallHead;
-use wire::{ErrorCode, RegionId, Subject, TenantId, ZoneId};
+use wire::{Epoch, Era, ErrorCode, RegionId, Subject, TenantId, ZoneId};
 
 use crate::archive::{collect, prefix};
 use crate::backup_owner::Identity;
@@ -137,6 +137,12 @@ impl Area {
     pub fn of_tenant(self, zone: ZoneId, tenant: &TenantId) -> String {
         prefix(&self.of_zone(zone), tenant)
     }
+}
+
+/// Returns whether the frames of this epoch hold the changes that a restore has carried.
+#[must_use]
+pub fn is_restored_epoch(epoch: Epoch) -> bool {
+    epoch > Epoch(0) && epoch == Era::of(epoch).floor()
 }
 
 /// Returns the user whom an erasure concerns, if any.

@@ -15,7 +15,7 @@ use wire::change::{
     Change, Event, MembersChanged, MlsAction, RestrictionKind, Role, Setting, Stored, UserEvent,
 };
 use wire::service::LateJoin;
-use wire::{ConversationKind, Epoch, Era, InviteKey, UserId};
+use wire::{ConversationKind, InviteKey, UserId};
 
 use crate::erasure::{self, Scheduled};
 use crate::erasure_queue::{BUCKET_PREFIX, ErasureId, Job};
@@ -146,12 +146,6 @@ fn bucket<T: DeserializeOwned>(write: &Stored, table: &str) -> impl Iterator<Ite
     let value = write.value.as_ref().filter(|_| is_bucket);
     let all = value.and_then(|it| serde_json::from_slice::<BTreeMap<ErasureId, T>>(it).ok());
     all.unwrap_or_default().into_values()
-}
-
-/// Returns whether the frames of this epoch hold the changes that a restore has carried.
-#[must_use]
-pub fn is_restored_epoch(epoch: Epoch) -> bool {
-    epoch > Epoch(0) && epoch == Era::of(epoch).floor()
 }
 
 /// Returns the reserved id that stands in for a user whom the restored data does not know.

@@ -117,7 +117,8 @@ impl LaterChanges {
             };
             // The restore that started the backup's era has carried the changes of earlier ones.
             let is_later = |epoch: Epoch| {
-                Era::of(epoch) >= backup.manifest().era && !later::is_restored_epoch(epoch)
+                Era::of(epoch) >= backup.manifest().era
+                    && !compliance::decisions::is_restored_epoch(epoch)
             };
             for frame in frames.into_iter().filter(|frame| is_later(frame.epoch)) {
                 let (first_ms, last_ms) = self.period_ms.unwrap_or((u64::MAX, 0));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use compliance::later::is_restored_epoch;
+use compliance::decisions::is_restored_epoch;
 use conversation::log::LogFrame;
 use conversation::moving::{DecisionContext, Offer};
 use conversation::projection::project_all;

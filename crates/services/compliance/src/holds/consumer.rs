@@ -178,7 +178,7 @@ impl Copier {
         frame: &LogFrame,
     ) -> Result<bool, Refusal> {
         // A carried text may have been erased, or have expired, before the hold.
-        if crate::later::is_restored_epoch(frame.epoch) && change.ts_ms < hold.placed_ms {
+        if crate::decisions::is_restored_epoch(frame.epoch) && change.ts_ms < hold.placed_ms {
             return Ok(false);
         }
         if hold.is_whole_tenant {
