@@ -43,7 +43,7 @@ pub(super) static METRICS: &[Metric] = &[
     ("hearth_automatic_moves_total", Counter, Core, &[], "Moves that `follow_members` has started"),
     ("hearth_backup_drill_failing", Gauge, Core, &[("zone", Zones)], "1 if the zone's last drill of a restore has failed, or the next one is overdue. Only nodes with a backup destination set it"),
     ("hearth_backup_failures_total", Counter, Local, &[("zone", AllZones)], "Attempts to back up that failed, and will be retried"),
-    ("hearth_backup_last_success_timestamp_seconds", Gauge, Core, &[("zone", Zones)], "Completion time of the zone's last complete backup, as a Unix timestamp; 0 if there is none"),
+    ("hearth_backup_last_success_timestamp_seconds", Gauge, Core, &[("zone", Zones)], "Time up to which the zone's backup is complete, as a Unix timestamp; 0 if there is none"),
     ("hearth_build_info", Gauge, All, &[("version", Startup)], "Always 1; the label holds the version of the program"),
     ("hearth_certificate_expiry_seconds", Gauge, All, &[("certificate", Startup)], "Earliest expiry time in a certificate chain, as a Unix timestamp: `mesh` on every node, and `edge` on an edge that serves TLS"),
     ("hearth_changes_recovered_total", Counter, Core, &[], "Changes recovered from a failed region and appended again"),
