@@ -104,11 +104,12 @@ impl Writer {
         self.messages.extend(new.map(|new| (seq, new)));
     }
 
-    /// Returns the messages after some changes. With `carries`, the later edits and deletions apply too.
-    fn after(&self, count: usize, carries: bool) -> BTreeSet<Message> {
+    /// Returns the messages after some changes, and the later edits and deletions before `carried`.
+    fn after(&self, count: usize, carried: usize) -> BTreeSet<Message> {
         let mut state = self.base.clone();
         for (index, Change { removed, added, .. }) in self.changes.iter().enumerate() {
-            let is_carried = carries && removed.as_ref().is_some_and(|it| state.contains(it));
+            let is_carried =
+                index < carried && removed.as_ref().is_some_and(|it| state.contains(it));
             if index < count || is_carried {
                 state.retain(|it| Some(it) != removed.as_ref());
                 state.extend(added.clone());
@@ -131,9 +132,12 @@ impl Writer {
         let least = self.changes.iter().filter(|it| it.acked_ms < until_ms).count();
         let is_possible = |it: &&Change| promise.at_ms.is_none_or(|ms| it.started_ms < ms + 1_000);
         let most = self.changes.iter().filter(is_possible).count();
-        let carries = promise.at_ms.is_some();
-        if !(least..=most).any(|count| self.after(count, carries) == found) {
-            let expected = self.after(least, carries);
+        // The last request may have been abandoned before it reached the server.
+        let acked = self.changes.iter().filter(|it| it.acked_ms != u64::MAX).count();
+        let carried = if promise.at_ms.is_some() { acked..=self.changes.len() } else { 0..=0 };
+        let is_found = |count| carried.clone().any(|carried| self.after(count, carried) == found);
+        if !(least..=most).any(is_found) {
+            let expected = self.after(least, *carried.start());
             let differences: Vec<_> = expected.symmetric_difference(&found).collect();
             panic!("{promise:?}: {differences:#?} differ after {least} of {:#?}", self.changes);
         }
